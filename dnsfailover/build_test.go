@@ -134,7 +134,8 @@ func TestBuildOmitsInvalidEntries(t *testing.T) {
 		`member "node.with.dots" gets no DNS name`, `name "replica" is reserved`, `cluster "pg" of zone `+
 			`example.test. appears twice`,
 		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `unknown value "sometimes". `+
-			`The primary DNS record uses the default instead`, "requires a fallback address, but none is set",
+			`The DNS name of the primary uses the default value instead`,
+		"requires a fallback address, but none is set",
 	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")

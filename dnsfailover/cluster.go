@@ -138,8 +138,8 @@ func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePoli
 	for i, value := range []*Policy{&policy.WhenEmpty, &policy.WhenStale} {
 		field := [...]string{"when_empty", "when_stale"}[i]
 		if !value.isKnown() {
-			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` has the unknown value %q. The %s DNS record uses "+
-				"the default instead", b.view.Name, field, *value, role))
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` has the unknown value %q. The DNS name of the %s "+
+				"uses the default value instead", b.view.Name, field, *value, role))
 			*value = ""
 		}
 		if *value == PolicyFixed && len(policy.Fallback) == 0 {

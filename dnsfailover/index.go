@@ -313,7 +313,7 @@ func parseValue(zone, name string, typ uint16, ttl uint32, value string) (dns.RR
 		return nil, fmt.Errorf("the %s record has no data", typeName(typ))
 	}
 	if strings.ContainsAny(value, "\r\n") {
-		return nil, fmt.Errorf("value %q has a line break", value)
+		return nil, fmt.Errorf("value %q has a line break, but must be a single line", value)
 	}
 	line := fmt.Sprintf("%s %d IN %s %s\n", name, ttl, typeName(typ), value)
 	zp := dns.NewZoneParser(strings.NewReader(line), zone, "")

@@ -119,7 +119,7 @@ func (p *PoolView) Names() []string {
 func poolSets(zone *Zone, p *PoolView) ([]RRset, error) {
 	b := poolBuilder{view: p, zone: zone, owner: absoluteName(p.Record, zone.Name), extra: map[string]extraRecords{}}
 	if err := checkName(b.owner, true); err != nil {
-		return nil, fmt.Errorf("pool %q is not published: %w", p.Name, err)
+		return nil, fmt.Errorf("pool %q is not published in DNS: %w", p.Name, err)
 	}
 	if !isWithin(b.owner, zone.Name) {
 		return nil, fmt.Errorf("pool %q is not published because its name %s is outside zone %s",

@@ -46,7 +46,7 @@ func (t *TransferConfig) buildKeyring() (keyring, error) {
 	errs := []error{err}
 	for i, n := range t.Notify {
 		if !n.Addr.IsValid() {
-			errs = append(errs, fmt.Errorf("secondary %d has no address", i+1))
+			errs = append(errs, fmt.Errorf("secondary DNS server number %d in the list has no address", i+1))
 		}
 		if n.Key != "" && ring[fqdn(n.Key)].Name == "" {
 			errs = append(errs,

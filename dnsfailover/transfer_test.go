@@ -268,8 +268,8 @@ func TestTransferConfigErrors(t *testing.T) {
 		},
 		Notify: []Secondary{{}, {Addr: netip.MustParseAddrPort("192.0.2.1:53"), Key: "nobody"}},
 	}})
-	wantErrors(t, err, "short.", "md5.", `"twice." is configured twice`, "bad name", "secondary 1 has no address",
-		`key "nobody"`)
+	wantErrors(t, err, "short.", "md5.", `"twice." is configured twice`, "bad name",
+		"secondary DNS server number 1 in the list has no address", `key "nobody"`)
 }
 
 // secondaryOf starts a UDP name server with the given handler and the transfer key, and returns its

@@ -104,7 +104,7 @@ func (e *ViewBuilder) addToZone(c *cluster, zone *Zone) error {
 		err = checkName(fqdn(c.view.Name+"."+zone.Name), false)
 	}
 	if err != nil {
-		return fmt.Errorf("cluster %q is not published: %w", c.view.Name, err)
+		return fmt.Errorf("cluster %q is not published in DNS: %w", c.view.Name, err)
 	}
 	list := e.published[zone.Name]
 	if _, twice := list.position[c.dnsLabel()]; twice {

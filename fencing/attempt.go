@@ -333,14 +333,14 @@ func (a *attempt) recordDeviceTime() {
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The device reports off, but the host could start again because no power-off command "+
-			"was accepted", cause)
+		cause = fmt.Errorf("%w. The device reports off, but no power-off command was accepted. The host could "+
+			"therefore start again", cause)
 	}
 	state := string(a.lastReading.State)
 	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
 		state += fmt.Sprintf(", reported as %q", clipText(raw, maxRaw))
 	}
-	return fmt.Errorf("%w (commands sent: %d, last state %s)", cause, a.commandCount, state)
+	return fmt.Errorf("%w (power commands sent: %d, last state %s)", cause, a.commandCount, state)
 }
 
 // withCause prefixes err with the reason why ctx has ended. It returns err unchanged if ctx has not

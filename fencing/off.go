@@ -51,7 +51,8 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		}
 		if kind == EvidenceStorage {
 			return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
-				"%s is fenced from its storage, and may still be running. Fencing level %d (%s) confirmed this %s.",
+				"%s is fenced from its storage, and may still be running. Fencing level %d (%s) confirmed the "+
+					"storage fence %s.",
 				host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
 		}
 		return op.buildResult(Confirmed, kind, i+1, fmt.Sprintf(
@@ -246,7 +247,7 @@ func describeConfirmation(runs []*deviceRun) string {
 		return fmt.Sprintf("%d times in a row", offReadings)
 	}
 	if watched {
-		return fmt.Sprintf("for %v, before and after the command", linger)
+		return fmt.Sprintf("for %v in total, counting time before and after the command", linger)
 	}
 	return fmt.Sprintf("for %v after the command", linger)
 }

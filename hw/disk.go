@@ -10,7 +10,7 @@ import (
 
 // Disk describes the block device that holds a directory.
 type Disk struct {
-	Name     string `json:"name" doc:"kernel name of the device"`
+	Name     string `json:"name" doc:"kernel name of the disk, such as sda"`
 	Model    string `json:"model,omitempty"`
 	Kind     string `json:"kind" enum:"sd-card,emmc,nvme,virtual,disk,other"`
 	Bytes    int64  `json:"bytes" doc:"size of the disk, in bytes"`

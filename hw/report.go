@@ -20,7 +20,7 @@ type Report struct {
 	Disk              *Disk         `json:"disk,omitempty" doc:"disk that holds the data directory. Absent if the directory is in memory"`
 	Clock             Clock         `json:"clock"`
 	LEDs              []string      `json:"leds"`
-	Button            string        `json:"button,omitempty" doc:"input devices of the hardware buttons"`
+	Button            string        `json:"button,omitempty" doc:"Linux input devices of the machine's physical buttons, such as the power button"`
 	// SecureBoot is the UEFI Secure Boot state. The value setup means that the firmware is waiting
 	// for keys to be enrolled.
 	SecureBoot SecureBoot        `json:"secure_boot,omitempty" enum:"on,off,setup"`
@@ -167,7 +167,7 @@ func findDiskProblems(disk *Disk) []HardwareProblem {
 		out = append(out, HardwareProblem{
 			Severe: true,
 			Text: fmt.Sprintf(
-				"only %d MB are free for the data directory, and the witness stops voting when the disk is full",
+				"only %d MB are free for the data directory. If the disk fills up, the witness will stop voting",
 				disk.Free>>20,
 			),
 			NextStep: "free up disk space, starting with the largest directories:",
@@ -178,8 +178,8 @@ func findDiskProblems(disk *Disk) []HardwareProblem {
 		out = append(out, HardwareProblem{
 			Severe: true,
 			Text:   fmt.Sprintf("disk %s is worn out (%d%% of its rated life used)", disk.Name, disk.WearPercent),
-			NextStep: "replace the disk. Use `witnessctl witness replace`, " +
-				"so that a new witness takes over before this witness is removed",
+			NextStep: "replace the disk. Set up a new witness on a new disk, and then swap it for this witness with " +
+				"`witnessctl witness replace`",
 		})
 	}
 	if disk.MinLifetimeYears > 0 && disk.MinLifetimeYears < shortLifetimeYears {

@@ -14,9 +14,9 @@ type Settings struct {
 
 // Trial is a settings change that is rolled back unless it is confirmed in time.
 type Trial struct {
-	ID      string  `json:"id" doc:"ID used to confirm the change"`
+	ID      string  `json:"id" doc:"ID of the settings change. A client sends this ID to confirm the change, which prevents the automatic rollback"`
 	State   string  `json:"state" enum:"planned,tried,kept,returned"`
-	Change  string  `json:"change" doc:"description of the change"`
+	Change  string  `json:"change" doc:"changed appliance settings with their new and old values, as text"`
 	By      string  `json:"by"`
 	Risky   bool    `json:"risky" doc:"true if the change can disconnect the witness from the network"`
 	Address string  `json:"address,omitempty" doc:"new address of the witness, if the address changes"`

@@ -41,7 +41,7 @@ func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) 
 		return nil
 	}
 	return &entry.Error{Code: entry.CodeExhausted, Rule: RuleQuota, Msg: fmt.Sprintf(
-		"the request was refused by a rate limit. Too many commands were sent by %s. Try again in %s",
+		"the request was refused by a rate limit. Too many commands were sent by account %s. Try again in %s",
 		owner, wait.Truncate(time.Second)+time.Second)}
 }
 

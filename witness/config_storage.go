@@ -22,7 +22,7 @@ func validateStorageRules(v *host.Validator, cfg *Config) {
 	for i, rule := range cfg.Rules {
 		if rule.Check != "" && cfg.StorageCheck(rule.Check) == nil {
 			v.AddMissing("check", rule.Check, fmt.Sprintf("rules[%d].check", i),
-				"rule %q refers to check %q. That check is not configured as a `gluster` or `ceph` check",
+				"rule %q refers to check %q. No `gluster` or `ceph` check with that name is configured",
 				rule.Name, rule.Check)
 		}
 	}

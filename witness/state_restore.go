@@ -98,7 +98,8 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	format := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	last := time.UnixMilli(max(backupWall, s.Wall))
 	if now.Before(last.Add(-time.Minute)) { // Allow for a small difference between clocks.
-		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. The backup has a later time (%s). "+
+		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
+			"It is behind the last time recorded in the backup (%s). "+
 			"Correct the system clock, or pass the current time with --clock", format(now), format(last))
 	}
 	// The index grows by SerialsPerSecond for each second of wall time. No witness cluster commits

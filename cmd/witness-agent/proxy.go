@@ -112,8 +112,8 @@ func (o *proxyOptions) configureTLS(p *proxy.Proxy) error {
 	}
 	name := pair.Leaf.Subject.CommonName
 	if o.cluster != "" && o.cluster != name {
-		return fmt.Errorf("the certificate in %s belongs to cluster %q. However, --cluster is "+
-			"%q", o.cert, name, o.cluster)
+		return fmt.Errorf("the certificate in %s belongs to cluster %q. However, --cluster is %q. Correct --cluster "+
+			"or --cert", o.cert, name, o.cluster)
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(ca)
@@ -143,7 +143,7 @@ func (o *proxyOptions) watchExpiry(ctx context.Context, log *slog.Logger) {
 		if cert, err := readCert(o.cert); err != nil {
 			log.Warn("cannot read the corosync cluster's certificate (--cert) to check when it expires", "err", err)
 		} else if time.Until(cert.NotAfter) < expiryWarning {
-			log.Warn("the corosync cluster's certificate has expired or expires soon, and must be replaced",
+			log.Warn("the corosync cluster's certificate (--cert) has expired or expires soon, and must be replaced",
 				"file", o.cert, "expires", cert.NotAfter)
 		}
 		select {

@@ -55,7 +55,7 @@ Exit codes:
 				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "can run all resources that are currently running")
 			}
 			if len(stranded) > 0 {
-				return fmt.Errorf("%w. Pacemaker would not run %s on %s. "+
+				return fmt.Errorf("%w. If the other nodes failed, Pacemaker would not run %s on %s. "+
 					"Run `crm_mon -1 --include=bans` to check for standby, maintenance mode, bans and failures",
 					errCannotTakeOver, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
 			}

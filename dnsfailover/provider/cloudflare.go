@@ -145,9 +145,9 @@ func (p *cloudflare) ReplaceRecords(ctx context.Context, zone string, old, next 
 			return p.errorf("cannot replace record %s because its Cloudflare record ID is unknown", r.RR().Name)
 		}
 		if known.Proxied && !p.proxied {
-			return p.errorf("%s is proxied by Cloudflare, but `proxied` is false in Quorate. Updating the record "+
-				"would turn off the proxy and expose your servers' addresses. Set `proxied` to true for this "+
-				"provider, or turn off the proxy in Cloudflare yourself",
+			return p.errorf("%s is proxied by Cloudflare, but `proxied` is false in Quorate. The record was not "+
+				"updated, because an update would turn off the proxy and expose your servers' addresses. Set "+
+				"`proxied` to true for this provider, or turn off the proxy in Cloudflare yourself",
 				known.Name)
 		}
 		batch.Deletes = append(batch.Deletes, cloudflareRecord{ID: known.ID})

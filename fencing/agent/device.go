@@ -341,10 +341,10 @@ func (d *Device) listSupportedOptions(ctx context.Context) ([]string, error) {
 	defer cancel()
 	code, output, err := runProgram(ctx, d.path, "action=metadata\n")
 	if err != nil {
-		return nil, fmt.Errorf("the metadata action failed: %w", err)
+		return nil, fmt.Errorf("the fence agent's metadata action failed: %w", err)
 	}
 	if code != 0 {
-		return nil, fmt.Errorf("the metadata action failed with exit code %d", code)
+		return nil, fmt.Errorf("the fence agent's metadata action failed with exit code %d", code)
 	}
 	var metadata struct {
 		Parameters []struct {

@@ -151,7 +151,8 @@ var knownAgents = map[string]agentProfile{
 			"Use the driver `manual`, and confirm each power-off with `witnessctl fence confirm-off`",
 	},
 	"fence_sbd": {
-		unsupportedReason: "it only writes a request to a shared disk. For self-fencing, use the driver `watchdog`",
+		unsupportedReason: "it only writes a request to a shared disk and cannot confirm a power-off. For " +
+			"self-fencing, use the driver `watchdog`",
 	},
 	"fence_watchdog": {
 		unsupportedReason: "it does not power anything off. For self-fencing, use the driver `watchdog`",

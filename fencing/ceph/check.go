@@ -42,7 +42,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return err
 	}) {
 		if err != nil {
-			r.AddWarning("one of the admin hosts in `ssh_hosts` has failed, so fencing depends on the others: "+
+			r.AddWarning("one of the admin hosts in `ssh_hosts` has failed, so fencing depends on the others. Cause: "+
 				"%s", summarizeError(err))
 		}
 	}
@@ -72,8 +72,9 @@ func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 	}
 	if len(others) > 0 {
 		slices.Sort(others)
-		r.AddWarning("fencing would also block %s. Check that `addresses` lists only this host's addresses, and that "+
-			"`clients` lists all of its cephx users", strings.Join(slices.Compact(others), ", "))
+		r.AddWarning("fencing this host would also block other Ceph clients (%s). Check that "+
+			"`addresses` lists only this host's addresses, and that `clients` lists all of its cephx users",
+			strings.Join(slices.Compact(others), ", "))
 	}
 }
 

@@ -149,7 +149,8 @@ func parseAddresses(errs *options.Errors, list string) (addresses []netip.Addr) 
 	for _, text := range splitLimitedList(errs, "addresses", list) {
 		ip, err := netip.ParseAddr(text)
 		if err != nil || ip.Zone() != "" || !ip.IsGlobalUnicast() {
-			errs.Add("addresses: %q is not the IP address of a host. Networks, ports and names are not accepted", text)
+			errs.Add("addresses: %q is not the IP address of a host. Use a plain IP address, such as 10.0.1.21, "+
+				"instead of a name, a network or an address with a port", text)
 		} else if !slices.Contains(addresses, ip.Unmap()) {
 			addresses = append(addresses, ip.Unmap())
 		}

@@ -62,7 +62,7 @@ func (d *Device) confirmFence(ctx context.Context, m *osdMap) error {
 		}
 	}
 	if len(checks) == 0 {
-		return errors.New("no OSD is up")
+		return errors.New("no OSD is up to confirm the storage fence")
 	}
 	for _, name := range servers {
 		checks[name] = func() error { return d.confirmMDS(ctx, name) }

@@ -98,7 +98,7 @@ func (m *osdMap) checkNoRange(addresses []netip.Addr) error {
 func (m *osdMap) selectPools(names []string) (map[int]bool, error) {
 	for _, name := range names {
 		if !slices.ContainsFunc(m.Pools, func(p pool) bool { return p.Name == name }) {
-			return nil, newPermanentError("the pool %q does not exist. Correct the setting `pools`", name)
+			return nil, newPermanentError("the Ceph pool %q does not exist. Correct the setting `pools`", name)
 		}
 	}
 	ids := map[int]bool{}
@@ -136,7 +136,8 @@ func (d *Device) readMap(ctx context.Context) (*osdMap, error) {
 	// The failure is permanent only if it is permanent on every admin host.
 	temporary := slices.DeleteFunc(slices.Clone(errs), isPermanent)
 	if len(temporary) > 0 {
-		return nil, fmt.Errorf("the Ceph monitors cannot be queried. Check `monitors` and their quorum.\n%w",
+		return nil, fmt.Errorf("the Ceph monitors cannot be queried. Check the setting `monitors`, and that the "+
+			"monitors have a quorum.\n%w",
 			errors.Join(temporary...))
 	}
 	return nil, errors.Join(errs...)

@@ -251,7 +251,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"The operator privilege is normally enough for fencing, so consider setting `privilege: operator`")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
-		ready.AddWarning("a fenced host boots as soon as power returns, because the BMC's power restore policy is " +
+		ready.AddWarning("a fenced host would boot again after a power outage. The BMC's power restore policy is " +
 			"`always-on`")
 	}
 	// The connection drops and counts every datagram that it cannot verify as the response to a

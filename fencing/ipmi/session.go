@@ -62,7 +62,8 @@ func (d *Device) connect(ctx context.Context) error {
 	}
 	err := errors.Join(errs...)
 	if isSuiteRejected(errs[len(errs)-1]) {
-		err = fmt.Errorf("%w: the BMC supports none of the cipher suites %v. Enable cipher suite 17 or 3 on the BMC",
+		err = fmt.Errorf("%w: the BMC supports none of the configured cipher suites %v. Enable cipher suite 17 or 3 "+
+			"on the BMC",
 			fencing.ErrPermanent, d.config.CipherSuites)
 	}
 	return fmt.Errorf("cannot log in to the BMC at %s: %w", d.address, d.classifyError(err))

@@ -42,7 +42,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		ready.AddWarning("the identity of the PDU is not pinned, so Quorate cannot detect a wrong address. If " +
+		ready.AddWarning("Quorate cannot verify that it controls the right PDU, because `sysname` is not set. If " +
 			"`address` points to another PDU, fencing could switch off that PDU's outlets. Set `sysname` to the " +
 			"PDU's SNMP sysName")
 	}

@@ -186,8 +186,8 @@ func (v *configValidator) resolveModel(c *Config) []*model {
 		return []*model{v.buildCustomModel(&c.Custom)}
 	}
 	if c.Custom != (CustomModel{}) {
-		v.Add("the OID settings work only with `model: custom`. These are `object_id`, `off_oid`, `on_oid`, " +
-			"`status_oid` and the related value settings")
+		v.Add("the OID settings work only with `model: custom`. Either use that model, or remove `object_id`, " +
+			"`off_oid`, `on_oid`, `status_oid` and the related value settings")
 	}
 	if list := variantsOf(c.Model); list != nil {
 		return list

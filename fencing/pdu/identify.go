@@ -195,7 +195,7 @@ func (d *Device) suggestModels(ctx context.Context, candidates []*model) string 
 	if len(names) == 0 {
 		return ""
 	}
-	return strings.Join(titles, " or ") + ", so set model " + strings.Join(names, " or ")
+	return strings.Join(titles, " or ") + ", so set `model` to " + strings.Join(names, " or ")
 }
 
 // missingOutletError returns the permanent error for a configured outlet that the PDU does not

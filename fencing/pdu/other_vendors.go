@@ -26,7 +26,7 @@ var otherVendorModels = []model{
 	},
 	{ // The MIB object is sRPCOutletState.
 		name:        "baytech-chained",
-		title:       "BayTech behind a port of a module",
+		title:       "BayTech PDU addressed by module and port",
 		objectIDs:   []string{"4779"},
 		index:       []indexComponent{{name: "module"}, {name: "port"}, {name: "outlet"}},
 		off:         command{"4779.1.3.5.6.1.4.{module}.{port}.{outlet}", 0},

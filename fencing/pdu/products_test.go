@@ -237,7 +237,7 @@ func TestWrongModel(t *testing.T) {
 				r, err := d.Read(t.Context())
 				suggestsModel := false
 				if err != nil {
-					advice := "set model " + p.Profile.Model
+					advice := "set `model` to " + p.Profile.Model
 					text := err.Error()
 					suggestsModel = strings.Contains(text, advice+" ") || strings.Contains(text, advice+",") ||
 						strings.Contains(text, advice+".")

@@ -99,7 +99,7 @@ var vertivModels = []model{
 	// device.
 	{
 		name:        "avocent-acs",
-		title:       "Avocent PDU on a console server ACS 8000",
+		title:       "Avocent PDU on an ACS 8000 console server",
 		objectIDs:   []string{"10418.26.1"},
 		index:       avocentIndex,
 		off:         command{"10418.26.2.5.5.1.6.{port}.{pdu}.{outlet}", 3},

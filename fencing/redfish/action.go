@@ -96,8 +96,8 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}
 	if len(systems) != 1 || systems[0] != strings.TrimSuffix(d.systemPath, "/") {
-		return "", fmt.Errorf("%w: chassis %s must contain only the system to fence, but contains %s. "+
-			"Use another fence device",
+		return "", fmt.Errorf("%w: chassis %s must contain only the system to fence, but contains %s. Quorate "+
+			"therefore does not switch its power. Use another fence device",
 			fencing.ErrPermanent, d.config.Chassis, cmp.Or(strings.Join(systems, ", "), "no system"))
 	}
 	return d.validateResetAction(d.config.Chassis, "Chassis.Reset", o.resetAction("#Chassis.Reset"), kind)

@@ -89,7 +89,8 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 			uptimeFailures.setDeniedWhileOn(d.config, true)
 		}
 	}
-	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several minutes. "
+	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
+		"minutes. Quorate waits in case the BMC has just restarted and wrongly reports off. "
 	switch {
 	case isForbidden(err):
 		ready.AddWarning(problem+"The BMC denied access (HTTP 403). Allow user %q to read the BMC's Manager "+

@@ -70,7 +70,8 @@ func NewOutlets(c OutletConfig) (*OutletDevice, error) {
 		if strings.HasPrefix(name, "/") || !strings.Contains(name, "/") {
 			continue
 		}
-		errs.Add("pdu, outlets, group: %q is neither an ID nor a full Redfish path. A path must begin with a slash",
+		errs.Add("the value %q in `pdu`, `outlets` or `group` is neither an ID nor a full Redfish path. A path must "+
+			"begin with a slash",
 			redactURL(name))
 	}
 	conn, err := New(c.Config)
@@ -113,12 +114,12 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			ready.AddWarning("%s is locked on the PDU, so the PDU may reject a power-off", s.name)
 		}
 		if s.last.offDelaySeconds > 0 {
-			ready.AddWarning("%s waits %g s before it powers off, which delays fencing. "+
+			ready.AddWarning("%s is configured to wait %g s before it powers off, which delays fencing. "+
 				"Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.offDelaySeconds)
 		}
 		if s.last.cycleDelaySeconds > maxCycleSeconds {
-			ready.AddWarning("%s stays off for %g s during a power cycle. Quorate could mistake such a long cycle "+
-				"for a permanent power-off. Set PowerCycleDelaySeconds to at most %d on the PDU",
+			ready.AddWarning("%s is configured to stay off for %g s during a power cycle. Quorate could mistake such "+
+				"a long cycle for a permanent power-off. Set PowerCycleDelaySeconds to at most %d on the PDU",
 				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
 	}
@@ -132,8 +133,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			"To pin the certificate, set `cert_sha256` to %s", d.conn.transport.certFingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.AddWarning("the identity of the PDU is not pinned, so fencing could switch off outlets of another "+
-			"PDU. Set `serial` to %q, so that Quorate can detect if the address leads to a different PDU", d.serial)
+		ready.AddWarning("fencing could switch off outlets of another PDU, because `serial` is not set. Set `serial` "+
+			"to %q, so that Quorate can detect if the address leads to a different PDU", d.serial)
 	}
 	return ready, nil
 }

@@ -52,7 +52,7 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 	}
 	problem := "the identity of the machine is not pinned in the device settings"
 	if len(reasons) > 0 {
-		problem += ". The configured " + strings.Join(reasons, " and ")
+		problem += ". The configured " + strings.Join(reasons, ". The configured ")
 	}
 	var suggestions []string
 	for _, identifier := range [][2]string{{"uuid", d.lastSystem.uuid}, {"serial", d.lastSystem.serial}} {

@@ -240,9 +240,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"Set a password on the relay and in the device settings")
 	}
 	if d.config.Identity == "" && d.protocol.identityPath != nil {
-		ready.AddWarning("the identity of the relay is not pinned. " +
-			"Set `identity` to its MAC address or serial number " +
-			"so that an address mix-up cannot cause the wrong machine to be fenced")
+		ready.AddWarning("Quorate cannot verify that it controls the right relay. Set `identity` to the relay's MAC " +
+			"address or serial number so that an address mix-up cannot cause the wrong machine to be fenced")
 	}
 	if d.protocol.experimentalNote != "" {
 		ready.AddWarning("support for model %s is experimental. %s", d.config.Model, d.protocol.experimentalNote)

@@ -208,7 +208,7 @@ func TestCheck(t *testing.T) {
 		t.Fatalf("want a ready device whose relay is still on: %+v", ready)
 	}
 	if all := strings.Join(ready.Warnings, "\n"); !strings.Contains(all, "not protected") ||
-		!strings.Contains(all, "not pinned") {
+		!strings.Contains(all, "cannot verify that it controls the right relay") {
 		t.Errorf("%q", all)
 	}
 }

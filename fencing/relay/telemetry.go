@@ -147,7 +147,7 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("stuck relay contacts cannot be detected, so a power-off could fail unnoticed. Send the " +
+	return errors.New("if the relay contacts ever stick, a power-off could fail unnoticed. Send the " +
 		"Tasmota command `SetOption21 1` to keep the power meter running while the relay is off")
 }
 

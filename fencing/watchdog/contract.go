@@ -127,16 +127,16 @@ func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 	case !status.Armed:
 		return false, 0, errors.New("the host may still be running, because it never reported an armed watchdog")
 	case status.Maintenance:
-		return false, 0, errors.New("the host may still be running. " +
-			"In maintenance mode, the watchdog might not reset the host")
+		return false, 0, errors.New("the host may still be running. Maintenance mode is on, so the watchdog might " +
+			"not reset the host")
 	case !status.RenewalsRejected:
 		return false, 0, errors.New(
 			"the host may still be running, because the witnesses still accept lease renewals from it. " +
 				"The watchdog resets the host only after the renewals stop",
 		)
 	case !status.OtherLevelsTried:
-		return false, 0, errors.New("the host may still be running. " +
-			"Quorate relies on the watchdog only after the other fencing levels have been tried")
+		return false, 0, errors.New("the host may still be running. Quorate relies on the watchdog only after the " +
+			"other fencing levels have been tried, which has not happened yet")
 	case c.Kind == Software && !c.Nowayout:
 		return false, 0, errors.New("the host may still be running, because its software watchdog can be disarmed. " +
 			"To prevent disarming, load softdog with nowayout=1")

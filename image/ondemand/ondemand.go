@@ -71,7 +71,7 @@ func (p Program) OpenSection(efi io.ReaderAt) (io.Reader, error) {
 	}
 	section := file.Section(p.Section)
 	if section == nil {
-		return nil, errors.New("the EFI file does not contain the program")
+		return nil, errors.New("the appliance's EFI file does not contain the program")
 	}
 	return section.Open(), nil
 }

@@ -116,8 +116,7 @@ func run(ctx context.Context) (*supervisor, error) {
 	// After an upgrade, the new version runs on trial, and trialName is not empty. The trial makes
 	// that version the default once the witness is healthy, and otherwise reboots to roll it back.
 	trialName := sup.loader.trialName()
-	logIfError("an upgrade or rollback may be missing from the event log. This machine cannot save which "+
-		"version it is running",
+	logIfError("the event log may miss an upgrade or rollback, because the running version cannot be saved",
 		recordRunningVersion(sup.loader, update.NormalizeVersion(version), trialName != ""))
 	if trialName != "" {
 		go sup.runVersionTrial(ctx, trialName, shutDown)

@@ -140,7 +140,7 @@ func (c *settingsManager) beginTrial(ctx context.Context, request hw.SettingsCha
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasPendingTrial() {
-		return nil, fmt.Errorf("%s is already testing another settings change (%s). "+
+		return nil, fmt.Errorf("the appliance is still testing another settings change by %s (%s). "+
 			"Wait until that change is confirmed or rolled back", c.lastTrial.By, c.lastTrial.Change)
 	}
 	fromDHCP, oldAddr := c.machine.currentNetwork()
@@ -195,7 +195,7 @@ func (c *settingsManager) runTrial(
 	if trial.State == hw.TrialPending {
 		err := c.machine.verifySettings(ctx, &trial.Before)
 		if err == nil {
-			err = errors.New("the change was not confirmed in time")
+			err = errors.New("no client confirmed in time that the new settings work")
 		}
 		trial.Reason = settings.FormatError(err)
 		c.machine.applySettings(&trial.Before, trial.Was)

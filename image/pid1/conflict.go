@@ -54,7 +54,8 @@ func (c *addressConflict) Error() string {
 	if c.isProbe {
 		verb = "is requesting"
 	}
-	return fmt.Sprintf("address conflict: machine %s %s the address %s. This machine (%s) will not use that address",
+	return fmt.Sprintf("address conflict: the machine with MAC %s %s the address %s. This machine (MAC %s) will not "+
+		"use that address",
 		c.claimant, verb, c.address, c.ownMAC)
 }
 
@@ -127,7 +128,7 @@ func waitForSwitchPort(
 		}
 		if !logged {
 			logf("the switch port may not be forwarding yet. The hosts %v do not respond on the interface %s. "+
-				"Waiting up to %s before setting up the address %s",
+				"Waiting up to %s before checking that the address %s is free and using it",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}
@@ -214,7 +215,8 @@ func (s *machineSettings) defendAddress(ctx context.Context, conn *neighborConn,
 			return found
 		case found.isProbe:
 			reportProblem(subject[true], hw.HardwareProblem{
-				Text: fmt.Sprintf("machine %s tried to use the address %s, which belongs to %s (%s)",
+				Text: fmt.Sprintf("the machine with MAC %s tried to use the address %s. That address belongs to %s "+
+					"(MAC %s)",
 					found.claimant, addr, s.hostname(), conn.mac),
 				NextStep: "give the other machine a different address",
 			})

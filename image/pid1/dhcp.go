@@ -212,7 +212,7 @@ func (s *machineSettings) renewLease(ctx context.Context, link netlink.Link, lea
 			_, err = s.applyLease(ctx, link, lease.ACK)
 		}
 		if err != nil && !failing && ctx.Err() == nil {
-			logf("cannot renew the DHCP lease, so this machine keeps the address %s. Cause: %v",
+			logf("cannot renew the DHCP lease. This machine continues to use the address %s. Cause: %v",
 				before.Address[0].Addr(), err)
 		}
 		failing = err != nil

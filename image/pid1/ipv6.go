@@ -291,7 +291,7 @@ func (s *machineSettings) maintainIPv6(
 		}
 		dns = advert.dns
 		if ctx.Err() == nil {
-			logIfError("cannot update the DNS servers", writeResolver(dns))
+			logIfError("cannot update this machine's list of DNS servers", writeResolver(dns))
 		}
 	}
 }

@@ -163,7 +163,7 @@ func (l *testLAN) expectConflict(want string) {
 	l.Helper()
 	select {
 	case err := <-l.ended:
-		if !strings.Contains(fmt.Sprint(err), otherMAC+" "+want+". This machine ("+ownMAC) ||
+		if !strings.Contains(fmt.Sprint(err), otherMAC+" "+want+". This machine (MAC "+ownMAC) ||
 			kernelNetwork() != "[]" {
 			l.Fatalf("%v; it has %s", err, kernelNetwork())
 		}

@@ -52,8 +52,8 @@ func TestAddressConflict(t *testing.T) {
 			l.startNetwork(own, fixed)
 			l.waitFor("true", func() string { return fmt.Sprint(l.networkUp.Load()) })
 			l.runOnSwitch(c.asks)
-			l.waitFor("machine "+otherMAC+" tried to use the address "+own+", which belongs to w2 ("+ownMAC+")",
-				reportedProblems)
+			l.waitFor("machine with MAC "+otherMAC+" tried to use the address "+own+
+				". That address belongs to w2 (MAC "+ownMAC+")", reportedProblems)
 			l.runOnSwitch("ip addr flush dev sw0 to " + own + ";" + c.takes)
 			l.waitFor("two machines have the address "+own+": w2 ("+ownMAC+") and another machine. "+
 				"The other machine has the MAC address 02:00:00:00:00:0", reportedProblems)

@@ -105,8 +105,8 @@ func (s *machineSettings) watchNetwork(ctx context.Context, isIsolated func() bo
 			})
 		}
 		if !hasCarrier(link) && len(spare) > 0 {
-			return fmt.Errorf("the interface in use, %s, has no link, but the unused interface %s has a "+
-				"link", link.Attrs().Name, spare[0].Attrs().Name)
+			return fmt.Errorf("the active interface %s has no link. The unused interface %s has a link",
+				link.Attrs().Name, spare[0].Attrs().Name)
 		}
 		isolatedFor += linkPollInterval
 		if !isIsolated() {

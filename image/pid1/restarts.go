@@ -106,7 +106,8 @@ func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(0)
 	sup.rebootCounted.Store(false)
-	logf("the witness is stable again. If it becomes unhealthy, this machine reboots after the normal delay of %s",
+	logf("the witness is stable again. The delay before this machine reboots an unhealthy witness is back to its "+
+		"normal value of %s",
 		sup.currentUnhealthyTimeout())
 }
 

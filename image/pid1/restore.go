@@ -186,7 +186,7 @@ func finishRestore() {
 	if fileExists(restoringFile) && fileExists(restoreDir) {
 		toRemove = append(toRemove, restoreDir)
 	} else if len(keys) > 0 {
-		logf("the backup is not restored because this machine is already a witness. For security, the key that " +
+		logf("the backup will not be restored because this machine is already a witness. For security, the key that " +
 			"decrypts backups is being deleted from the `restore` directory")
 	}
 	if len(toRemove) > 0 {
@@ -195,7 +195,7 @@ func finishRestore() {
 		if err := errors.Join(zeroErr, removeErr); err != nil {
 			reportProblem("restore", hw.HardwareProblem{
 				Severe: true,
-				Text:   "the key that decrypts backups may still be on the partition QUORATE: " + err.Error(),
+				Text:   "the key that decrypts backups may still be on the boot partition QUORATE: " + err.Error(),
 				NextStep: "delete the `restore` directory from that partition. " +
 					"Anyone with the key can decrypt your backups",
 			})

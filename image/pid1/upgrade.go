@@ -47,8 +47,7 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 		logf("version %s is installed. The machine will reboot into it", event.Version)
 	}
 	if terr := queueEvent(event); terr != nil {
-		logf("the update to version %s may be missing from the event log, because it cannot be recorded: "+
-			"%v", event.Version, terr)
+		logf("the event log may not show the update to version %s. Saving the event failed: %v", event.Version, terr)
 	}
 	return event.Version, err
 }

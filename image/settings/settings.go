@@ -52,7 +52,7 @@ var expectedFormats = map[string]string{
 	"address": "an address with a prefix length, such as 10.0.2.11/24",
 	"gateway": "an IP address, such as 10.0.2.1",
 	"dns":     "an IP address, such as 10.0.2.1",
-	"anycast": "an IP address without a prefix length, such as 10.100.0.53",
+	"anycast": "a plain IP address, such as 10.100.0.53. Omit any prefix length",
 
 	"unhealthy_timeout": "a duration such as 5m",
 }
@@ -290,8 +290,8 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 	for _, address := range s.Anycast {
 		switch {
 		case !address.IsGlobalUnicast() || address.Is4In6() || address.Zone() != "":
-			add("anycast", "%s is not a valid anycast address. Use one of the addresses in the setting "+
-				"`bgp.dns_anycast`", address)
+			add("anycast", "%s is not a valid anycast address. "+
+				"Use an address from `bgp.dns_anycast` in the Quorate configuration", address)
 		case s.IsOnLink(address):
 			// This could be the address of the gateway or of another witness, which would become unreachable.
 			add("anycast", "%s is in the appliance's own subnet. An anycast address must be outside that "+

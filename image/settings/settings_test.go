@@ -144,7 +144,7 @@ func FuzzParse(f *testing.F) {
 func TestAnycastAddressesAreValidated(t *testing.T) {
 	for address, want := range map[string]string{
 		"10.100.0.53, 2001:db8:100::53": "",
-		"10.100.0.53/32":                "without a prefix length",
+		"10.100.0.53/32":                "Omit any prefix length",
 		"127.0.0.2":                     "not a valid anycast address",
 		"::ffff:10.100.0.53":            "not a valid anycast address",
 		"10.0.2.1":                      "in the appliance's own subnet",

@@ -210,7 +210,7 @@ func TestInvalidConfigIsRefused(t *testing.T) {
 			"3",
 			nil,
 			"(apc-rpdu2) is configured. " +
-				"The PDU (sysObjectID .1.3.6.1.4.1.318.1.3.4.5) is APC Rack PDU AP79xx, so set model apc-rpdu.",
+				"The PDU (sysObjectID .1.3.6.1.4.1.318.1.3.4.5) is APC Rack PDU AP79xx, so set `model` to apc-rpdu.",
 		},
 		"another vendor": {"cyberpower-epdu", "3", nil, "wrong model"},
 		"another PDU": {

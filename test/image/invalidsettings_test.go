@@ -47,11 +47,11 @@ func (r *dhcpRack) checkInvalidSettings() {
 	expectOnScreenAndPage("unknown setting", `"vlan":"seven"`)
 	r.flashAndStart(4, "name: w4\naddress: 10.0.2.11/24\njoin: "+validToken)
 	page := expectOnScreenAndPage(fmt.Sprintf(
-		"machine %s has the address 10.0.2.11. This machine (%s) will not use that address",
+		"the machine with MAC %s has the address 10.0.2.11. This machine (MAC %s) will not use that address",
 		machineMAC(1), machineMAC(4),
 	))
 	r.pollCtlOutput("doctor", fmt.Sprintf(
-		`machine %s tried to use the address 10.0.2.11,(\n  -)? which belongs to w1 \(%s\)`,
+		`machine with MAC %s tried to use the address 10.0.2.11\.(\n  -)? That address belongs to w1 \(MAC %s\)`,
 		machineMAC(4), machineMAC(1)))
 	for _, c := range [][3]string{
 		{"address", "10.0.2.12/24", machineMAC(2).String() + " has the address"},

@@ -46,7 +46,7 @@ func TestAllAreLost(t *testing.T) {
 	disk, second, third := rt.flashDiskWithBackup("w4"), rt.flashBlankDisk(), rt.flashBlankDisk()
 	began := time.Now()
 	first := rt.startMachine(1, disk)
-	first.waitForConsole("Restored the backup of")
+	first.waitForConsole("Restored the backup taken at")
 	rt.checkRestored(first, 2)
 	serves := time.Since(began)
 	machines := rt.joinTwoMachines(first, second, third, "w5", "w6")
@@ -219,12 +219,12 @@ func (rt *restoreTest) checkSingleWitnessRecovery(disk string) {
 func (rt *restoreTest) checkRestoreAfterPowerCut() {
 	disk := rt.flashDiskWithBackup("w7")
 	m := rt.startMachine(1, disk)
-	m.waitForConsole("Restored the backup of")
+	m.waitForConsole("Restored the backup taken at")
 	m.cutPower()
 	m = rt.startMachine(1, disk)
 	m.waitForConsole("this witness is now the Raft leader")
 	rt.t.Logf("the restore ran again after the power cut: %t",
-		strings.Contains(strings.Join(m.consoleLines(), "\n"), "Restored the backup of"))
+		strings.Contains(strings.Join(m.consoleLines(), "\n"), "Restored the backup taken at"))
 	rt.checkRestored(m, 2)
 	m.cutPower()
 	rt.checkBackupKeyErased(disk)

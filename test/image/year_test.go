@@ -161,7 +161,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	r.restartMachine(3, "ntp: 10.0.2.99\n", "-qmp", "tcp:"+qmp+",server=on,wait=off", "-netdev",
 		"hubport,id=spare,hubid=0", "-device", "virtio-net-pci,netdev=spare,romfile=,mac="+machineMAC(9).String())
 	r.waitForScreen(3, "earlier, at ")
-	r.pollCtlOutput("events", "placed directly on its disk\\. Change: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
+	r.pollCtlOutput("events", "placed directly on its disk\\. Requested change: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
 	// The power cut must not have undone the address change.
 	r.pollCtlOutput("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`)
 	r.pollCtlOutput("doctor", `w3: cannot synchronize the clock with the time servers \(10.0.2.99\)`)
@@ -171,7 +171,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	_, err = fmt.Fprint(c,
 		`{"execute":"qmp_capabilities"}{"execute":"set_link","arguments":{"name":"virtio-net-pci.0","up":false}}`)
 	must.NoError(r.t, err)
-	r.waitForScreen(3, "eth0, has no link, but the unused interface eth1")
+	r.waitForScreen(3, "eth0 has no link. The unused interface eth1")
 	r.pollCtlOutput("appliance show w3", "interface +eth1")
 }
 
@@ -186,18 +186,19 @@ func (r *dhcpRack) checkRemoteChanges() {
 	r.expectCtlOutput("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*; name: `)
 	r.expectCtlOutput("appliance set w3 dns=10.0.2.101 'syslog=udp 10.0.2.100'", "is healthy and has kept")
 	r.expectCtlOutput("appliance set w3 gateway=10.0.2.99 --timeout 30s",
-		`rolled back the change.*:\s+gateway: the address does not respond`)
+		`(?s)rolled back to its previous settings.*Cause:\s+gateway: the address does not respond`)
 	r.transcript = nil
 	for _, change := range []string{"ntp=10.0.2.101", "gateway=10.0.2.101", "address=10.0.2.23/24"} {
 		r.expectCtlOutput("appliance set w3 "+change, "is healthy and has kept")
 	}
 	r.expectCtlOutput("appliance set w3 address=10.0.7.13/24 gateway=10.0.7.1 --timeout 1m",
-		`rolled back the change(.*\n)+exit code 1`)
+		`rolled back to its previous settings(.*\n)+exit code 1`)
 	r.pollCtlOutput("appliance show w3", `address +10.0.2.23/24\ngateway +10.0.2.101\n`)
 	r.writeTranscriptSVG("appliance-set")
 	r.pollCtlOutput("status", allWitnessesUp)
 	r.pollCtlOutput("events",
-		`(?s)keeps them\. Change: address 10.0.2.23.*previous settings\. Change: address 10.0.7.13`)
+		`(?s)keeps them\. Requested change: address 10.0.2.23.*`+
+			`previous settings\. Requested change: address 10.0.7.13`)
 	r.runShell("dig +short @10.0.2.23 ns.box.test | grep -x 10.0.2.23")
 	if all := strings.Join(r.machines[3].consoleLines(), "\n"); strings.Count(all,
 		oldBuildVersion+" is starting") != 1 {

@@ -157,7 +157,7 @@ func (f *incidentFixture) checkMaintenance() {
 	f.perform("Start maintenance", "", "Automatic failover stops")
 	f.waitForText("Agent of carts1 paused", "Agent of carts2 paused")
 	f.expectNoButton("Fail over", "Switch over")
-	f.perform("End maintenance", "", "The agents manage carts again")
+	f.perform("End maintenance", "", "Automatic failover of cluster carts resumes")
 	f.waitUntilGone("Maintenance mode was started")
 	f.waitRedundant(f.t, "carts")
 	f.waitForElement("button", "Fail over")

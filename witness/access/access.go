@@ -82,7 +82,7 @@ type Grant struct {
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters that are entirely at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"limits the fencer or storage-agent role to requests that are made on behalf of this host"`
+	As      string `json:"as,omitempty" doc:"the only host on whose behalf the client may send requests; applies only to the roles fencer and storage-agent"`
 	Member  string `json:"member,omitempty" doc:"the name of the only cluster member that the client may act as; used only with a cluster role"`
 }
 

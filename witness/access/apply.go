@@ -130,7 +130,8 @@ func (tx Tx) removePrincipal(c RemovePrincipal) *entry.Error {
 	for name, p := range tx.State.Principals() {
 		if p.Owner == c.Name {
 			return entry.Refusedf("access.owner",
-				"cannot remove %s, who owns the service account %s. Assign another owner first", c.Name, name)
+				"cannot remove %s, who owns the service account %s. "+
+					"Give that service account another owner first", c.Name, name)
 		}
 	}
 	if err := tx.putPrincipal(c.Name, nil); err != nil {
@@ -158,7 +159,8 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 		return err
 	}
 	if len(old.Tokens) >= maxTokens {
-		return entry.Errorf(entry.CodeExhausted, "%s has reached the limit of %d tokens. Revoke unused tokens first",
+		return entry.Errorf(entry.CodeExhausted, "account %s has reached the limit of %d tokens. "+
+			"Revoke unused tokens first",
 			old.Name, maxTokens)
 	}
 	p := *old

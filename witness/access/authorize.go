@@ -107,7 +107,7 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 		}
 	}
 	if caller.Kind != KindUser && slices.Contains(userOnlyPermissions, permission) {
-		return newDenial("access.user-required", "%s is a %s, but the %s permission is only for human users. "+
+		return newDenial("access.user-required", "account %s is a %s, but the %s permission is only for human users. "+
 			"Repeat the request with your personal credentials", caller.Name, caller.Kind, permission)
 	}
 	if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(permission) }) {
@@ -120,8 +120,8 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 	isCovered := s.indexOfCoveringGrant(grants, permission, target) >= 0
 	otherMemberIndex := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(target) })
 	if !isCovered && otherMemberIndex >= 0 {
-		return newDenial("access.scope", "%s cannot act as member %s of %s. Its credential is for member %s. "+
-			"Correct the member name in the client's configuration, or use the credential of member %[2]s",
+		return newDenial("access.scope", "account %s cannot act as member %s of cluster %s. Its credential is for "+
+			"member %s. Correct the member name in the client's configuration, or use the credential of member %[2]s",
 			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
 	if !isCovered {
@@ -138,7 +138,7 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 			return denial
 		}
 	}
-	return Decision{true, "access.role", "a role of the caller allows this action"}
+	return Decision{true, "access.role", "one of the account's roles allows this action"}
 }
 
 // lookupGrants returns the caller's current grants, and the grants to which the caller's token is
@@ -291,12 +291,13 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
 	case requesterHost == "":
-		return newDenial("access.vote", "%s is not allowed to power the host %s off or on. The request has "+
-			"no valid requester. The field `requester` must name the primary, or a corosync node that has the quorum "+
+		return newDenial("access.vote", "account %s can power host %s off or on only on behalf of a cluster member. "+
+			"The request's field `requester` must name the primary, or a corosync node that has the quorum "+
 			"device's vote",
 			caller.Name, target.Host)
 	}
-	return newDenial("access.requester", "%s is not allowed to make requests on behalf of %s. Current roles: %s",
+	return newDenial("access.requester", "account %s is not allowed to request fencing on behalf of %s. "+
+		"Current roles: %s",
 		caller.Name, target.Requester, formatGrants(grants))
 }
 

@@ -28,9 +28,10 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	switch owner := s.Principal(p.Owner); {
 	case p.Owner == "":
 	case p.Kind != KindServiceAccount:
-		addProblem("%q cannot be the owner of %s, because only a service account has an owner", p.Owner, p.Name)
+		addProblem("%q cannot be the owner of user %s. Only a service account can have an owner", p.Owner, p.Name)
 	case owner == nil || owner.Kind != KindUser:
-		addProblem("%q cannot be the owner of %s, because the owner must be a configured user", p.Owner, p.Name)
+		addProblem("%q cannot be the owner of service account %s. "+
+			"The owner must be an existing human user", p.Owner, p.Name)
 	}
 	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
 		addProblem("a user or service account can have at most %d roles, %d certificates and %d logins",

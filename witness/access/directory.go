@@ -357,7 +357,7 @@ func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 			"role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
-		return newDenial(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. Use `witnessctl "+
+		return newDenial(rule, "the etcd keys under /%s/%s/ belong to no configured Patroni cluster. Use `witnessctl "+
 			"cluster adopt` to add the Patroni cluster that uses these keys, and to create its certificate and role",
 			textutil.TruncateName(parts[1]), textutil.TruncateName(parts[2]))
 	}

@@ -131,7 +131,7 @@ func TestAccessReport(t *testing.T) {
 	}
 	l.MustApply(r)
 	hasDenialEvent := len(l.LastEvents) == 2 &&
-		strings.Contains(l.LastEvents[1].Text(), "10000 logins from 10.9.9.9 (10000 attempts)")
+		strings.Contains(l.LastEvents[1].Text(), "10000 logins from 10.9.9.9. Cause:")
 	if !hasDenialEvent || l.State().Principal("root").LastUsedHour != 500 {
 		t.Errorf("events %+v", l.LastEvents)
 	}

@@ -29,7 +29,7 @@ type ClusterOverview struct {
 	Cluster    ClusterView         `json:"cluster"`
 	Lease      *api.PrimaryLease   `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
 	Forecast   forecast.Forecast   `json:"forecast"`
-	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the cluster's hosts, ordered by fencing level; includes only hosts that the caller may view"`
+	FencePaths []api.FencePathView `json:"paths" doc:"the fence devices of the cluster's hosts, ordered by fencing level; includes only hosts that your account may view"`
 	DNSNames   []api.DNSNameView   `json:"names" doc:"the cluster's DNS names, such as the name of the primary, with the answer that this witness currently gives for each"`
 
 	HostActions
@@ -75,7 +75,7 @@ type ClusterView struct {
 	Name         string            `json:"name"`
 	Kind         string            `json:"kind"`
 	Health       health.Health     `json:"health" doc:"the health status of the cluster"`
-	Text         string            `json:"text" doc:"the same as health.reason"`
+	Text         string            `json:"text" doc:"the reason for the cluster's health status (a copy of 'health.reason')"`
 	Epoch        uint64            `json:"epoch" doc:"the promotion counter of the cluster; it increases with every promotion, so clients can use it as a fencing token to reject an old primary"`
 	Primary      string            `json:"primary,omitempty" doc:"the member that is the primary"`
 	PrimaryHost  string            `json:"primary_host,omitempty"`

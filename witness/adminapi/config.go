@@ -21,7 +21,7 @@ type ConfigApplyResponse struct {
 	Applied bool              `json:"applied" doc:"true if the change was applied; false if this was a dry run, nothing changed, or the change is waiting for approval"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change, such as fencing or a DNS name. To accept the losses, list each affected service in the 'confirm' parameter"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name. To accept them, list each affected service in the 'confirm' parameter"`
 
 	Risks *risk.Change `json:"risks,omitempty" doc:"for a dry run: the risks that the change would add or remove; absent if nothing would change or no business services are configured"`
 
@@ -55,5 +55,5 @@ type ConfigCheckResponse struct {
 
 	UncheckedDevices []string `json:"unchecked_devices,omitempty" doc:"the names of the fence devices that could not be checked; the warnings give the reasons"`
 
-	ReceiverTests map[string]bool `json:"receiver_tests,omitempty" doc:"whether each tested alert receiver passed the connection test, by name; the errors and warnings give the reasons for a failure"`
+	ReceiverTests map[string]bool `json:"receiver_tests,omitempty" doc:"a map from the name of each tested alert receiver to whether it passed the connection test; the errors and warnings give the reasons for a failure"`
 }

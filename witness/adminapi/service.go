@@ -10,7 +10,7 @@ import (
 type ServicesBody struct {
 	api.Meta
 	api.Pagination
-	Services []status.View `json:"services" doc:"ordered by name"`
+	Services []status.View `json:"services" doc:"the business services, ordered by name"`
 }
 
 // ServiceBody describes one business service.
@@ -19,7 +19,7 @@ type ServiceBody struct {
 	Service      status.View         `json:"service"`
 	Spec         service.Spec        `json:"spec" doc:"the configuration of the service"`
 	Dependencies []status.Dependency `json:"dependencies" doc:"all direct and indirect dependencies, in the order in which they must start"`
-	Dependents   []string            `json:"dependents" doc:"the services that depend on this service, directly or indirectly; includes only services that the caller may view"`
+	Dependents   []string            `json:"dependents" doc:"the services that depend on this service, directly or indirectly; includes only services that your account may view"`
 }
 
 // ServiceReportsBody lists the months for which a service level report exists.

@@ -18,14 +18,14 @@ type IncidentsBody struct {
 	// A corosync cluster without the vote of the quorum device has the status unprotected, whether or
 	// not its nodes are running. So does a paused Patroni cluster whose primary has lost its lease.
 	// Clients need these fields to avoid showing such a cluster as running.
-	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters that have the status 'unprotected' but may not be running, because the quorum device is not voting for them, or because the lease of the primary has expired in maintenance mode"`
+	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters for which the witnesses cannot tell whether they are running. This happens if the quorum device is not voting for a cluster, or if the primary's lease expires in maintenance mode. These clusters have the status 'unprotected'"`
 	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on the clusters counted in 'unobserved_clusters'"`
 }
 
 // Incident is a group of current problems that have one cause, such as the failure of a site.
 type Incident struct {
 	ID       string    `json:"id" doc:"the identifier of the incident's cause, such as site-down/north"`
-	Kind     string    `json:"kind" doc:"the kind of problem that caused the incident; host-down if a host is unreachable or fenced"`
+	Kind     string    `json:"kind" doc:"the kind of problem that caused the incident, such as 'site-down'. The value 'host-down' means that a host is unreachable or fenced"`
 	Title    string    `json:"title" doc:"a short headline that names the cause"`
 	Severity string    `json:"severity" enum:"warning,critical" doc:"the highest severity of the incident's problems"`
 	Site     string    `json:"site,omitempty" doc:"the site that is down, if a site failure caused the incident"`
@@ -40,8 +40,8 @@ type Incident struct {
 	ConditionsTotal int             `json:"conditions_total" doc:"the number of the incident's problems"`
 	Alerts          []IncidentAlert `json:"alerts" doc:"up to 10 open alerts that report the incident's problems"`
 
-	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"for a lost quorum, the Patroni and lease clusters whose primary could use failsafe mode when it last reported"`
-	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"for a lost quorum, the other Patroni and lease clusters"`
+	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"the clusters whose primary can stay writable without the witnesses (failsafe mode), according to its last report. Present only if the incident is a loss of the witness quorum"`
+	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary is not known to be able to stay writable without the witnesses (failsafe mode). Corosync clusters are not listed. Present only if the incident is a loss of the witness quorum"`
 }
 
 // IncidentAlert is an open alert that reports a problem of an incident.
@@ -59,20 +59,20 @@ type AffectedCluster struct {
 	Primary string        `json:"primary,omitempty" doc:"the member that is the primary; absent if there is none"`
 	// Transition is shown as the progress of the incident, or as what the witnesses have done.
 	Transition *api.Transition `json:"run,omitempty" doc:"the failover or switchover that is in progress, or the failover that the incident has caused"`
-	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"the evidence that allowed that failover to replace the old primary; absent until the primary role is released"`
+	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"how the failover in 'run' established that the old primary had stopped, such as by a confirmed power-off; absent until the old primary has lost its role"`
 
 	MultiPrimary  bool `json:"multi_primary,omitempty" doc:"true if all members accept writes, as in a Galera cluster"`
 	NoReplicaLeft bool `json:"no_replica_left,omitempty" doc:"true if every member except the primary is fenced, unreachable or disconnected"`
-	Unobserved    bool `json:"unobserved,omitempty" doc:"true if the cluster has the status 'unprotected' but may not be running"`
+	Unobserved    bool `json:"unobserved,omitempty" doc:"true if the witnesses cannot tell whether the cluster is running. Its status is then 'unprotected'"`
 	HostActions
 }
 
 // HostActions describes what the caller may request for the hosts of a cluster. A client cannot
 // determine that, because it depends on all the clusters that share a host.
 type HostActions struct {
-	CanFence      []string `json:"can_fence,omitempty" doc:"the cluster's hosts that the caller has the permission to power off"`
-	CanConfirmOff []string `json:"can_confirm_off,omitempty" doc:"the cluster's hosts for which the caller has the permission to confirm a power-off"`
-	NeedsApproval []string `json:"needs_approval,omitempty" doc:"those of these hosts for which a second user must approve a manual failover or the confirmation of a power-off"`
+	CanFence      []string `json:"can_fence,omitempty" doc:"the cluster's hosts that your account may power off"`
+	CanConfirmOff []string `json:"can_confirm_off,omitempty" doc:"the cluster's hosts that your account may manually confirm as powered off"`
+	NeedsApproval []string `json:"needs_approval,omitempty" doc:"the hosts in 'can_fence' or 'can_confirm_off' for which a second user must approve a manual failover or a manual power-off confirmation"`
 }
 
 // ClusterNames is a shortened list of clusters.
@@ -84,7 +84,7 @@ type ClusterNames struct {
 // ReplicationMapBody shows where the members of the clusters run, and how they replicate.
 type ReplicationMapBody struct {
 	api.Meta
-	Sites    []SiteSummary    `json:"sites" doc:"the sites that have a witness, or a host that the caller may view"`
+	Sites    []SiteSummary    `json:"sites" doc:"the sites that have a witness, or a host that your account may view"`
 	Total    int              `json:"total" doc:"the number of clusters that match the query parameters"`
 	Clusters []ClusterDiagram `json:"clusters" doc:"one page of the matching clusters, ordered by health status (worst first) and then by name"`
 }
@@ -95,7 +95,7 @@ type SiteSummary struct {
 	Down      bool     `json:"down" doc:"true if no witness and no host at the site responds"`
 	Witnesses []string `json:"witnesses" doc:"the names of the witnesses at the site"`
 	// Hosts counts only the hosts of cluster members, because the witnesses monitor no others.
-	Hosts map[string]int `json:"hosts" doc:"the number of cluster hosts in each status: up, unreachable, fenced, fence-lost or unknown"`
+	Hosts map[string]int `json:"hosts" doc:"the number of cluster hosts in each status: up, unreachable, fenced, fence-lost (fenced from Ceph, but possibly able to write again) or unknown"`
 }
 
 // ClusterDiagram contains what is needed to draw the members of a cluster and its client routes.
@@ -103,7 +103,7 @@ type ClusterDiagram struct {
 	Name    string         `json:"name" doc:"the name of the cluster"`
 	Kind    string         `json:"kind" doc:"the kind of the cluster, such as patroni"`
 	Status  health.Status  `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
-	LagUnit string         `json:"lag_unit" doc:"the unit of the members' replication lag: bytes or positions"`
+	LagUnit string         `json:"lag_unit" doc:"the unit of the members' replication lag: 'bytes', or 'positions' (the service's own measure of replication progress)"`
 	Members []PlacedMember `json:"members" doc:"the members, ordered by name"`
 	Routes  []ClientRoute  `json:"routes" doc:"the names and addresses through which clients find the primary"`
 }
@@ -112,7 +112,7 @@ type ClusterDiagram struct {
 type PlacedMember struct {
 	api.MemberView
 	Site       string `json:"site,omitempty" doc:"the site of the member's host"`
-	HostStatus string `json:"host_status" enum:"up,unreachable,fenced,fence-lost,unknown" doc:"the status of the member's host; unknown if the caller may not view the host"`
+	HostStatus string `json:"host_status" enum:"up,unreachable,fenced,fence-lost,unknown" doc:"the status of the member's host; unknown if your account may not view the host"`
 	// Mode is empty for the primary, and in clusters whose replication the witnesses do not see.
 	Mode string `json:"mode,omitempty" enum:"sync,async" doc:"whether the primary waits for this replica before it acknowledges a commit (sync) or not (async); absent if that is unknown"`
 }

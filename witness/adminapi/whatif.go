@@ -16,5 +16,5 @@ type WhatIfBody struct {
 // WhatIfComponentsBody lists the components whose loss the caller may simulate.
 type WhatIfComponentsBody struct {
 	api.Meta
-	Components []service.Component `json:"components" doc:"sorted, as KIND:NAME"`
+	Components []service.Component `json:"components" doc:"the components whose failure you can simulate, in sorted order. Each has the form KIND:NAME, such as cluster:orders"`
 }

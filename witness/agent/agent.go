@@ -52,7 +52,7 @@ func Open(
 		"stops_service_within", time.Duration(a.selfFence.TimeoutSeconds)*time.Second,
 		"reset", config.SelfFencing.Reset)
 	for _, missing := range a.selfFence.MissingProtections {
-		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process runs without " +
+		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process could not obtain " +
 			missing)
 	}
 	a.socket = listenFailsafe(config.Failsafe, log)
@@ -135,7 +135,7 @@ func (a *Agent) CheckHealth(ctx context.Context) error {
 		case h.events <- func(time.Duration) {}:
 		case <-h.exited:
 		case <-ctx.Done():
-			return fmt.Errorf("the agent has stopped responding while managing the lease %s. "+
+			return fmt.Errorf("the agent has stopped responding while managing cluster %s. "+
 				"A stalled disk can cause this. "+
 				"Check the disk that contains %s", h.Name, a.config.StateDir)
 		}

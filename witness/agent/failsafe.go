@@ -154,9 +154,10 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Deleting the file "+
-			"too early risks split-brain. Look up `stops_service_within` in the agent's log on the primary. Wait "+
-			"that long, plus the lease TTL of cluster %s. Then delete %s and start the agent again. Cause: %w",
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
+			"To avoid split-brain, first wait for the lease TTL of cluster %s plus the primary's self-fencing time "+
+			"(`stops_service_within` in the agent's log on the primary). "+
+			"Only then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -278,9 +279,17 @@ func (h *leaseHandler) handleJobResult(now time.Duration, job *core.Job, result 
 		h.warnOnce(string(job.Kind), jobMessages[job.Kind].failed, result.Err)
 	}
 	if result.LostWrites != "" {
-		h.logIfChanged("lost", slog.LevelError, "this member has data that the primary lacks: "+result.LostWrites)
+		h.logIfChanged("lost", slog.LevelError, describeLostWrites(result.LostWrites))
 	}
 	h.core.HandleJobResult(now, result)
+}
+
+// describeLostWrites returns the log message for a loss that a driver has reported.
+func describeLostWrites(loss string) string {
+	if strings.HasPrefix(loss, api.PossibleLossPrefix) {
+		return "the primary may be missing data that this member had. Details: " + loss
+	}
+	return "the primary is missing data that this member had. Details: " + loss
 }
 
 // warnOnce logs an error only when it first occurs, or when the message or the witnesses' refusal

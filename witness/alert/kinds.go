@@ -157,8 +157,8 @@ var witnessKinds = []Kind{
 			"Until then, it does not count toward the quorum, and the witness cluster tolerates fewer failures.",
 		LikelyCauses: "The witness's machine or data directory was restored from a snapshot.",
 		Clears:       "when the witness has recovered its state from the other witnesses",
-		Steps: "Start all other witnesses. The rolled-back witness recovers its state from them.\n" +
-			"Find out who restored the snapshot, and why. See docs/guides/backup.md.",
+		Steps: "Make sure that all other witnesses are running. The rolled-back witness recovers its state from " +
+			"them.\nFind out who restored the snapshot, and why. See docs/guides/backup.md.",
 	},
 	{
 		ID:          WitnessWiped,
@@ -258,8 +258,8 @@ var witnessKinds = []Kind{
 		Impact: "Clients that still use the old address of a witness cannot reach that witness. If you have already " +
 			"updated all clients, ignore this alert.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. If `witnessctl doctor` found the old address in your `--server` list, " +
-			"correct that list",
+		Clears: "after one day. If `witnessctl doctor` found the old address in your `--server` list, it clears when " +
+			"you correct that list",
 		Steps: "Update the witness addresses on all clients. " +
 			"Check the configuration of Patroni, corosync, the agents, witnessctl (`--server`) and any DNS forwarders.",
 	},
@@ -272,8 +272,8 @@ var witnessKinds = []Kind{
 		LikelyCauses: "The certificate was not renewed in time.",
 		Clears:       "when the certificate is replaced with a newer certificate",
 		Steps: "Run `witnessctl cert list` to see all certificates and their expiry dates.\n" +
-			"Renew the certificate. To renew a client's certificate, use `witnessctl cert issue`. A witness " +
-			"reloads renewed certificate files automatically.",
+			"Renew the certificate. To renew a client's certificate, use `witnessctl cert issue`. " +
+			"A witness reloads renewed certificate files automatically.",
 	},
 	{
 		ID:          WitnessHardware,
@@ -317,7 +317,8 @@ var witnessKinds = []Kind{
 		LikelyCauses: "A client is misbehaving, or the witness's machine has too few resources for the workload.",
 		Clears:       "when usage falls below 75%",
 		Steps: "Run `witnessctl status` to see which quota is affected.\n" +
-			"Stop the misbehaving client, or give the witness more resources. See docs/reference/limits.md.",
+			"If one client causes the usage, stop that client. Otherwise, give the witness more resources. " +
+			"See docs/reference/limits.md.",
 	},
 	{
 		ID:        ClientRejected,
@@ -359,7 +360,8 @@ var witnessKinds = []Kind{
 		LikelyCauses: "A witness cannot write its audit archive, or has found an invalid signature in the audit " +
 			"log. This alert is also raised if a log collector (syslog server) is not accepting events.",
 		Clears: "when the audit archive and the log collectors have received all pending events",
-		Steps: "Free up disk space on the witness, or repair the collector.\n" +
+		Steps: "If the archive cannot be written, free up disk space on the witness. If a collector is not accepting " +
+			"events, repair the collector.\n" +
 			"If a signature is invalid, investigate with `witnessctl audit verify`. See docs/guides/drills.md.",
 	},
 	{

@@ -80,7 +80,7 @@ var routingKinds = []Kind{
 		NotifyAfter: routingNotifyAfter,
 		Title:       "a router has had no BGP session with any witness for 10 seconds",
 		IfIgnored: "clients behind the router cannot reach the service addresses. " +
-			"After a failover, they may instead still be routed to the old primary",
+			"If the router keeps its old routes, it will send clients to the old primary after a failover",
 		Impact: "The router receives no routes from the witnesses. Clients behind the router lose access to the " +
 			"service addresses and the anycast addresses. BGP graceful restart can delay this outage by up to " +
 			"`bgp.restart_time`. Database failovers still work, but the router does not learn the route to a new " +

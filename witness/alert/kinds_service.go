@@ -84,7 +84,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "automatic failover is unavailable for a cluster",
-		IfIgnored:   "after a failure of the primary, the cluster stays down until an operator intervenes",
+		IfIgnored:   "if the primary fails, the cluster will stay down until an operator intervenes",
 		Impact:      "The cluster is running, but it would not fail over automatically if its primary failed.",
 		LikelyCauses: "No replica can be promoted, the cluster is in maintenance mode, " +
 			"or the primary cannot be fenced.",
@@ -97,12 +97,13 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a cluster is only partly protected",
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
-		Impact: "The cluster fails over automatically if just the primary's host fails. After a larger failure, such " +
-			"as a site outage, the failover may need an operator or may risk split-brain.",
+		Impact: "The cluster would fail over automatically if only the primary's host failed. " +
+			"After a larger failure, such as a site outage, the failover may need an operator or may risk split-brain.",
 		LikelyCauses: "Failover needs a component that could fail together with the primary, such as the primary's " +
 			"BMC. Alternatively, a fence device is untested, or the configuration allows a failover without proof " +
 			"that the old primary has stopped.",
-		Clears: "when the cluster would fail over automatically and safely after a host, BMC or site failure",
+		Clears: "when the cluster would fail over automatically and safely even if the primary's host failed " +
+			"together with its BMC or its whole site",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see the gaps in protection and " +
 			"how to fix them.",
 	},
@@ -161,11 +162,11 @@ var serviceKinds = []Kind{
 		NotifyAfter: 10 * time.Second,
 		Title:       "a cluster violates data residency",
 		IfIgnored:   "the affected member keeps running in its current location",
-		Impact: "The service's `residency` setting limits the jurisdictions in which its data may be kept. The " +
-			"primary runs outside the allowed jurisdictions, or another member may be storing data outside them. " +
-			"Quorate does not stop a running member to enforce this setting.",
+		Impact: "The service's `residency` setting lists the jurisdictions, such as countries, in which its data may " +
+			"be kept. Either the primary is now running outside them, or another member may be storing data outside " +
+			"them. Quorate does not stop a running member to enforce this setting.",
 		LikelyCauses: "The primary was already outside the allowed jurisdictions when you set `residency`. " +
-			"The same can happen when you add a running cluster to Quorate. " +
+			"It may also have been there when you added the cluster to Quorate. " +
 			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
 		Clears: "when the primary runs in an allowed jurisdiction, " +
 			"and every member is configured in Quorate",
@@ -229,7 +230,7 @@ var serviceKinds = []Kind{
 		ID:        ClusterNotConfigured,
 		Severity:  Info,
 		Title:     "a Patroni cluster is not configured in Quorate",
-		IfIgnored: "the cluster fails over without fencing, as it would with plain etcd",
+		IfIgnored: "any failover of the cluster will happen without fencing, as with plain etcd",
 		Impact: "The cluster uses the witnesses only as plain etcd. Quorate does not fence the cluster's old primary " +
 			"during a failover.",
 		LikelyCauses: "Patroni uses the witnesses as its etcd, " +
@@ -263,7 +264,8 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored:   "without synchronous replication or a watchdog, a failover from this host may need an operator",
+		IfIgnored: "a failover from this host may need an operator, unless the cluster uses synchronous " +
+			"replication or a watchdog",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +
@@ -314,7 +316,7 @@ var serviceKinds = []Kind{
 		Title:     "a fenced host may be able to write to Ceph again",
 		IfIgnored: "a former primary can corrupt the data of the new primary",
 		Impact: "A former primary on the host can corrupt the data of the new primary. " +
-			"Promotions are blocked until that former primary has stopped or is fenced again.",
+			"Further promotions are blocked until that former primary has stopped or is fenced again.",
 		LikelyCauses: "A Ceph administrator has removed a blocklist entry of the host. " +
 			"Alternatively, Quorate tried to unblock the host, but could not confirm the result.",
 		Clears: "when the host is fenced again or unblocked",
@@ -357,9 +359,9 @@ var serviceKinds = []Kind{
 		ID:        UntestedDevice,
 		Severity:  Info,
 		Title:     "a fence device is untested",
-		IfIgnored: "a failover takes longer than with a tested fence device",
-		Impact: "A failover takes longer. Quorate has not verified that the fence device controls the right host. " +
-			"As a precaution, the failover also waits for the old primary's lease to expire.",
+		IfIgnored: "a failover would take longer than with a tested fence device",
+		Impact: "A failover would take longer. Quorate has not verified that the fence device controls the right " +
+			"host. After the power-off, it would therefore also wait for the old primary's lease to expire.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +

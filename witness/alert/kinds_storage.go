@@ -39,8 +39,8 @@ var stretchKinds = []Kind{
 		NotifyAfter: 30 * time.Second,
 		Title:       "a GlusterFS volume or Ceph cluster may have lost its quorum",
 		IfIgnored:   "the services on this storage probably stay down",
-		Impact: "The storage is probably down. The storage hosts that still report to the witnesses have no storage " +
-			"quorum. The other storage hosts may still have a quorum among themselves.",
+		Impact: "The storage is probably down. Some storage hosts report that they have lost the storage quorum, and " +
+			"others do not report at all. The hosts that do not report may still have a quorum among themselves.",
 		LikelyCauses: "Most of the storage hosts have failed, or are cut off from the witnesses.",
 		Clears:       "when a storage host reports a quorum",
 		Steps: stretchFirstStep +
@@ -69,10 +69,10 @@ var stretchKinds = []Kind{
 		Title:       "a GlusterFS volume or Ceph cluster is degraded",
 		IfIgnored:   "the next failure may stop the storage or lose data",
 		Impact: "The storage works with reduced redundancy. " +
-			"If a `storage-healthy` rule is configured for this storage, it blocks planned switchovers.",
+			"Planned switchovers are blocked if you have configured a `storage-healthy` rule for this storage.",
 		LikelyCauses: "A brick, monitor or OSD is unreachable, or is catching up after an outage.",
-		Clears:       "when all members are up and all copies are current",
-		Steps: stretchFirstStep + "Start the members that are down.\n" +
+		Clears:       "when all bricks, monitors and OSDs are up, and all copies of the data are current",
+		Steps: stretchFirstStep + "Start the bricks, monitors or OSDs that are down.\n" +
 			"Follow the recovery with `gluster volume heal VOLUME info summary` or `ceph status`.",
 	},
 	{
@@ -82,9 +82,9 @@ var stretchKinds = []Kind{
 		NotifyAfter: time.Minute,
 		Escalates:   true,
 		Title:       "the state of a GlusterFS volume or Ceph cluster is unknown",
-		IfIgnored:   "an outage of the storage goes unnoticed",
-		Impact: "The storage may be down. If a `storage-healthy` rule is configured for this storage, " +
-			"it blocks planned switchovers.",
+		IfIgnored:   "an outage of the storage would go unnoticed",
+		Impact: "The storage may be down. " +
+			"Planned switchovers are blocked if you have configured a `storage-healthy` rule for this storage.",
 		LikelyCauses: "The storage hosts or their agents are down, or the `gluster` or `ceph` command fails or hangs.",
 		Clears:       "when an agent reports the state of the storage",
 		Steps:        stretchFirstStep + "Run `journalctl -u witness-agent` on the storage hosts.",

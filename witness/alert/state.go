@@ -60,7 +60,7 @@ type Stage struct {
 	Cluster      string `json:"cluster,omitempty"`
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
-	Notification int    `json:"notification" doc:"sequence number of the notification that was sent when the alert was raised, became worse or was escalated"`
+	Notification int    `json:"notification" doc:"sequence number of the notification that announced this entry in the alert's history"`
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 

@@ -9,8 +9,8 @@ type Grant struct {
 	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters whose members are all at this site"`
 	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"applies only to the roles fencer and storage-agent. The client can act only on behalf of this host"`
-	Member  string `json:"member,omitempty" doc:"applies only to the role cluster:NAME. The client can act only as this member of the cluster"`
+	As      string `json:"as,omitempty" doc:"the only host on whose behalf the client may send requests; applies only to the roles fencer and storage-agent"`
+	Member  string `json:"member,omitempty" doc:"the only cluster member that the client may act as; applies only to the role cluster:NAME"`
 }
 
 // Caller is the identity under which the witness authenticated a request.

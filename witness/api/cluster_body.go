@@ -8,7 +8,7 @@ type Explanation struct {
 	Meta
 	Cluster      string    `json:"cluster"`
 	Summary      string    `json:"summary" doc:"one sentence that explains the cluster's current state"`
-	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
+	DecisiveRule string    `json:"deciding_rule" doc:"the ID of the rule in 'findings' that led to the conclusion in 'summary'"`
 	Findings     []Finding `json:"findings" doc:"all rules that were evaluated"`
 	Decision     *Decision `json:"plan,omitempty" doc:"what the witnesses plan to do next for this cluster, and why"`
 	Ineligible   []string  `json:"ineligible,omitempty" doc:"the members that cannot be promoted, each with the reason"`
@@ -230,12 +230,12 @@ type TransitionSummary struct {
 	Cluster string `json:"cluster"`
 	// ID is the Raft log index at which the transition started.
 	ID   uint64    `json:"id"`
-	Kind string    `json:"kind" doc:"failover, switchover, handover or interruption"`
+	Kind string    `json:"kind" doc:"'failover', 'switchover', 'handover' (the primary stepped down on its own, and another member took over) or 'interruption' (writes stopped for a while, but the primary did not change)"`
 	Time time.Time `json:"time" doc:"the start of the failover or switchover, which is the time of its first recorded phase"`
 	// From is the previous primary, and To is its successor.
 	From          string  `json:"from,omitempty"`
 	To            string  `json:"to,omitempty"`
-	Outcome       string  `json:"outcome" doc:"running, blocked, completed or failed"`
+	Outcome       string  `json:"outcome" doc:"the state of the failover or switchover: running, blocked, completed or failed"`
 	Seconds       float64 `json:"seconds" doc:"the duration of the failover or switchover in seconds, from its first recorded phase to its last"`
 	OutageSeconds float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write, in seconds; absent if no witness observed the outage"`
 }

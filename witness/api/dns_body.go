@@ -109,7 +109,7 @@ type DNSPropagationsBody struct {
 // ZoneKey describes a DNSSEC key of a zone. It does not contain the private key.
 type ZoneKey struct {
 	Zone string `json:"zone"`
-	ID   string `json:"id" doc:"the key tag"`
+	ID   string `json:"id" doc:"the DNSSEC key tag, which identifies the key"`
 	// Signs is what the key signs. keys: a key signing key (KSK). records: a zone signing key
 	// (ZSK). everything: a combined signing key.
 	Signs string `json:"signs" enum:"everything,keys,records"`
@@ -129,7 +129,7 @@ type ZoneKeysBody struct {
 // ZoneKeyRequest generates a DNSSEC key, confirms that the parent zone has published its DS record,
 // or disables DNSSEC for the zone.
 type ZoneKeyRequest struct {
-	ZSK bool `json:"zsk,omitempty" doc:"generate a zone signing key"`
+	ZSK bool `json:"zsk,omitempty" doc:"set to true to generate a zone signing key (ZSK)"`
 	// DSPublished confirms that the parent zone has the DS record of the newest key. Without
 	// ds_published or disable, a new key is generated.
 	DSPublished bool `json:"ds_published,omitempty"`

@@ -46,13 +46,13 @@ type Event struct {
 
 // Attribution identifies who made a request, and why.
 type Attribution struct {
-	Principal   string `json:"principal,omitempty" doc:"the authenticated identity"`
+	Principal   string `json:"principal,omitempty" doc:"the authenticated user or service account that sent the request"`
 	By          string `json:"by,omitempty" doc:"the user name that the client supplied with the request"`
 	Reason      string `json:"reason,omitempty"`
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"other accounts that could act under the caller's name. These are the users who issued the caller's credential, and the caller's linked single sign-on accounts"`
+	Accounts    string `json:"accounts,omitempty" doc:"other accounts that could have sent this request under the name in 'principal': the users who issued its credential, and the single sign-on accounts that are linked to it"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

@@ -37,7 +37,7 @@ type FenceRequest struct {
 // FailoverTarget is the primary that a power-off is meant to replace.
 type FailoverTarget struct {
 	Cluster string `json:"cluster" maxLength:"63"`
-	Epoch   uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch) at the time when the client decided to fail over"`
+	Epoch   uint64 `json:"epoch" doc:"the cluster's epoch (a counter of primary changes), as you last read it. It identifies the primary that you want to replace"`
 }
 
 // These are the values of [FenceRequest.Op].

@@ -74,7 +74,7 @@ type ContractStatus struct {
 	Kind      string   `json:"kind" enum:"warranty,license,support"`
 	Vendor    string   `json:"vendor,omitempty"`
 	Reference string   `json:"reference,omitempty" doc:"contract number or service tag"`
-	Covers    []string `json:"covers,omitempty" doc:"covered components, such as host:db1"`
+	Covers    []string `json:"covers,omitempty" doc:"components that the contract covers, such as host:db1"`
 
 	Ends     string `json:"ends" format:"date" doc:"last day on which the contract is valid, in UTC"`
 	DaysLeft int    `json:"days_left" doc:"number of days until the contract ends; 0 on its last valid day, and negative after that day"`

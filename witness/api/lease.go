@@ -21,7 +21,7 @@ type LeaseRequest struct {
 	// Uptime is the number of seconds since that boot when the call is sent. A call that was sent
 	// before the latest call of its session is refused.
 	Uptime    Duration `json:"uptime,omitempty" minimum:"0"`
-	Addresses []string `json:"addresses,omitempty" maxItems:"32" doc:"the IP addresses of the caller's network interfaces"`
+	Addresses []string `json:"addresses,omitempty" maxItems:"32" doc:"the IP addresses of the requesting member's network interfaces"`
 }
 
 // MemberName returns the member in whose name the call is made.
@@ -166,8 +166,8 @@ type LeaseResponse struct {
 	// Lease is the name of the lease cluster.
 	Lease      string `json:"lease"`
 	Epoch      uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch); it keeps its last value while no member holds the lease"`
-	HoldsLease bool   `json:"holds" doc:"true if the caller holds the lease. The lease is valid for the number of seconds in the field 'ttl', counted from just before the caller sent the request"`
-	TTL        int64  `json:"ttl" doc:"seconds until the caller's session with the witnesses expires, unless the caller renews it; 0 if the session has ended"`
+	HoldsLease bool   `json:"holds" doc:"true if the requesting member holds the lease. The lease is valid for the number of seconds in the field 'ttl', counted from just before the member sent the request"`
+	TTL        int64  `json:"ttl" doc:"seconds until the requesting member's session with the witnesses expires, unless the member renews it; 0 if the session has ended"`
 	// Action is what the client must do. serve: run as the primary. release: stop accepting writes,
 	// then release the lease. follow: replicate from the lease holder. acquire: the lease is free,
 	// so try to acquire it. wait: change nothing.
@@ -191,10 +191,10 @@ type LeaseResponse struct {
 	Base Position        `json:"base,omitempty"`
 	Mode ReplicationMode `json:"mode,omitempty" enum:"sync,alone" doc:"the primary's replication mode, as recorded by the witnesses. The value 'sync' means that every acknowledged write is also on another member. The value 'alone' means that the primary does not wait for replicas"`
 
-	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
+	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the requesting member"`
 
-	RollBack    bool `json:"roll_back,omitempty" doc:"true if the caller's promotion timed out. The caller must release the lease, so that the former primary can take over again"`
-	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. In this mode, the caller must neither start nor repair the service"`
+	RollBack    bool `json:"roll_back,omitempty" doc:"true if the requesting member's promotion timed out. The member must release the lease, so that the former primary can take over again"`
+	Maintenance bool `json:"maintenance,omitempty" doc:"true if the cluster is in maintenance mode. In this mode, the member's agent must neither start nor repair the service"`
 }
 
 // LeaseAction is what a member has to do next.

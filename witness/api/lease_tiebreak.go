@@ -30,16 +30,16 @@ type Component struct {
 	History  string         `json:"history,omitempty" maxLength:"128" doc:"the Galera state UUID, which identifies the cluster's replication history; absent if the member's replication position is unknown"`
 	Seqno    uint64         `json:"seqno,omitempty" doc:"the Galera sequence number (seqno) at which the member's primary component was formed. In the state 'inactive', the member reports the seqno of its last commit instead"`
 	Claim    string         `json:"claim,omitempty" maxLength:"64" doc:"a random ID for the member's request for the deciding vote (the right to run without the other member). In the state 'inactive', the member must choose a new ID whenever the replication position or the server process changes"`
-	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the other member's 'claim' ID, as received before this member checked its database server. It proves that this report is newer than the other member's request for the deciding vote"`
-	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"to give the deciding vote back, set this field to the 'claim' ID that was granted. First verify that this member's database server cannot continue alone"`
+	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the ID ('claim') of the other member's request to run alone. Send the ID that this member knew before it checked its database server. This proves that the check is newer than that request"`
+	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"to give back the deciding vote (the right to run without the other member), set this field to the 'claim' ID that was granted. First verify that this member's database server cannot continue alone"`
 	Unsafe   string         `json:"unsafe,omitempty" maxLength:"500" doc:"a server setting that risks split-brain. With this setting, the server could form a Galera primary component without the witnesses' deciding vote"`
 }
 
 // Tiebreak tells a member of a multi-primary pair who has the deciding vote.
 type Tiebreak struct {
-	Granted     string    `json:"granted,omitempty" doc:"the ID of the caller's request ('claim') that won the deciding vote; absent if the caller does not have the vote"`
-	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has accepted the loss of the other member's data. The caller must then start a new replication history, with a new Galera state UUID"`
-	PeerHasVote bool      `json:"peer_has_vote,omitempty" doc:"true if the other member has the deciding vote, which lets it run without the caller"`
+	Granted     string    `json:"granted,omitempty" doc:"present only if this member has the witnesses' deciding vote (the right to run without the other member). The value is the 'claim' ID with which this member requested the vote"`
+	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has accepted the loss of the other member's data. This member must then start a new replication history, with a new Galera state UUID"`
+	PeerHasVote bool      `json:"peer_has_vote,omitempty" doc:"true if the other member of the two-node cluster has the witnesses' deciding vote, and may therefore accept writes alone"`
 	Peer        Component `json:"peer,omitzero" doc:"the other member's last report; absent if that member is not connected to the witnesses"`
 }
 

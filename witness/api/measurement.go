@@ -122,7 +122,7 @@ type DrillResult struct {
 type DrillTrend struct {
 	Outcomes map[string]int `json:"verdicts" doc:"the number of drills that ended with each result, such as passed or failed"`
 	Metric   string         `json:"metric" doc:"the name of the measurement that is summarized here. The fields 'count', 'median', 'worst' and 'sparkline' describe this measurement"`
-	Count    int            `json:"count" doc:"the number of drills that measured the value named in the field 'metric'"`
+	Count    int            `json:"count" doc:"the number of drills that contributed a measurement to this summary"`
 	// Median and Worst are the median and the largest value of Metric.
 	Median Duration `json:"median"`
 	Worst  Duration `json:"worst"`

@@ -126,7 +126,7 @@ type Decision struct {
 	Request uint64 `json:"request,omitempty"`
 	// Refuse is true if Rule refuses the request.
 	Refuse        bool   `json:"refuse,omitempty"`
-	AwaitApproval bool   `json:"needs_approval,omitempty" doc:"the request needs an approval"`
+	AwaitApproval bool   `json:"needs_approval,omitempty" doc:"true if a second user must approve the request"`
 	JoinAction    string `json:"joins_action,omitempty" doc:"the ID of an identical action that is already pending. The request waits for that action instead of starting a new one"`
 }
 

@@ -71,7 +71,7 @@ type ServiceAddressStatus struct {
 	ServiceAddressSummary
 	NextSteps     []Remedy       `json:"next_steps,omitempty" doc:"the likely causes of a failed check, with their fixes"`
 	Announcements []Announcement `json:"announcements" doc:"what each witness announces by BGP; empty for a virtual IP"`
-	Checks        []AddressCheck `json:"checks" doc:"the latest result of the check on each witness"`
+	Checks        []AddressCheck `json:"checks" doc:"each witness's latest result of checking that the primary responds at this address"`
 }
 
 // Announcement is what one witness announces for an address.

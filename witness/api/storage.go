@@ -37,7 +37,7 @@ type StorageReport struct {
 	Duration    float64 `json:"duration,omitempty" minimum:"0" maximum:"3600" doc:"the duration of the storage check, in seconds"`
 	NoQuorumFor float64 `json:"no_quorum_for,omitempty" minimum:"0" maximum:"1000000000" doc:"how long this host has been unable to reach a quorum of the bricks or monitors, in seconds"`
 
-	Layout StorageLayout `json:"layout,omitzero" doc:"the last known members and settings of the storage"`
+	Layout StorageLayout `json:"layout,omitzero" doc:"the last known layout of the storage: its GlusterFS bricks or Ceph monitors and OSDs, and its settings"`
 }
 
 // StorageLayout describes the members and the unsafe settings of a storage system.
@@ -100,7 +100,7 @@ type StorageStatus struct {
 	State  string              `json:"state" enum:"healthy,degraded,unknown,suspect,split-brain,down" doc:"the state of the storage, as described in docs/guides/stretch-storage.md"`
 	Text   string              `json:"text" doc:"the reason for the state"`
 	Hosts  []StorageHostStatus `json:"hosts" doc:"the latest report from each storage host that is listed in the health check"`
-	Layout StorageLayout       `json:"layout,omitzero" doc:"the last known members and settings of the storage"`
+	Layout StorageLayout       `json:"layout,omitzero" doc:"the last known layout of the storage: its GlusterFS bricks or Ceph monitors and OSDs, and its settings"`
 }
 
 // IsUp reports whether the storage was recently observed to be healthy or degraded.

@@ -194,7 +194,7 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"this witness cannot sign the audit log. The limit of %d witnesses with a signing key is reached. "+
 				"Removed witnesses still count toward this limit. "+
-				"Keep at least one older witness running, so that the log is still signed", maxSigners)
+				"Keep at least one witness running that already has a key, so that the log is still signed", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,

@@ -74,7 +74,7 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 		var ok bool
 		if ok, text = c.kind.HasVote(s, c, host); !ok {
 			return false, fmt.Sprintf("%s is not allowed to request a power action. Only the primary of cluster %s "+
-				"(or a corosync node with the quorum device's vote) may do so, but %s",
+				"(or a corosync node with the quorum device's vote) may do so. Currently, %s",
 				host, c.Name, text)
 		}
 	}
@@ -177,11 +177,11 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 	}
 	spec := c.Spec.Member(member)
 	if spec == nil {
-		return "", entry.Errorf(entry.CodeNotFound, "%q is not a configured member of %s", member, cluster)
+		return "", entry.Errorf(entry.CodeNotFound, "%q is not a configured member of cluster %s", member, cluster)
 	}
 	if ok, reason := c.kind.HasVote(s, c, spec.Host); !ok {
 		return "", entry.Refusedf("token.primary",
-			"%s gets no fencing token, because it is not the primary of %s. Details: %s", member, cluster, reason)
+			"%s gets no epoch token, because it is not the primary of %s. Details: %s", member, cluster, reason)
 	}
 	lease, ok := s.KV.Lease(c.PrimaryLease)
 	holdsValidLease := ok && !lease.Dead && c.Primary == member
@@ -190,12 +190,12 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 			member, cluster)
 	}
 	if s.Host(spec.Host).Fenced {
-		return "", entry.Refusedf("token.fenced", "member %s gets no fencing token, because its host %s was fenced. "+
+		return "", entry.Refusedf("token.fenced", "member %s gets no epoch token, because its host %s was fenced. "+
 			"The witnesses have not yet confirmed that the host is running again", member, spec.Host)
 	}
 	if s.PendingPowerOff(spec.Host) != nil {
 		return "", entry.Refusedf("token.fencing",
-			"member %s gets no fencing token, because its host %s is being fenced", member, spec.Host)
+			"member %s gets no epoch token, because its host %s is being fenced", member, spec.Host)
 	}
 	return spec.Host, nil
 }

@@ -22,8 +22,8 @@ func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 		// decision rules changes.
 		if decision.ClusterVersion != c.Version || decision.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
-				"a planned action for %s was discarded. The state of the cluster changed in the meantime. No "+
-					"action is needed. The state went from version %d (epoch %d) to version %d (epoch %d)",
+				"a planned action for cluster %s was discarded. The state of the cluster changed in the meantime. "+
+					"No action is needed. The state went from version %d (epoch %d) to version %d (epoch %d)",
 				c.Name, decision.ClusterVersion, decision.Epoch, c.Version, c.Epoch)
 		}
 	}

@@ -156,7 +156,7 @@ func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
 		if !hasLease || (lease.Dead && !awaitsFence) {
 			return entry.Refusedf("config.no-lease",
 				"cannot enable fencing for cluster %s. Its leader key has no valid lease and would never expire. "+
-					"Let Patroni rewrite the key, or delete it", spec.Name)
+					"Let Patroni rewrite the key, or delete the key", spec.Name)
 		}
 		if h := tx.State.Host(host); h.Fenced && (h.IsBlocklisted() || !tx.isLeaseNewerThanFence(host, leader.Lease)) {
 			return entry.Refusedf("config.fenced-primary",

@@ -81,16 +81,17 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 				safeguard = "a hardware watchdog"
 			}
 			fix := fmt.Sprintf("to rely on %s, make sure that it is set up. "+
-				"Then add %s to `accepted_evidence` in the configuration of %s", safeguard, e.Kind, c.Name)
+				"Then add `%s` to `accepted_evidence` in the configuration of cluster %s", safeguard, e.Kind, c.Name)
 			if e.Enabled {
-				fix = fmt.Sprintf("%s is already on, but %s is configured not to rely on it. "+
-					"To make future failovers automatic, add %s to the cluster's `accepted_evidence`",
+				fix = fmt.Sprintf("%s is already on, but cluster %s is configured not to rely on it. "+
+					"To make future failovers automatic, add `%s` to the cluster's `accepted_evidence`",
 					safeguard, c.Name, e.Kind)
 			}
 			*e = EvidenceStatus{
-				Kind:      e.Kind,
-				Enabled:   e.Enabled,
-				Reason:    fmt.Sprintf("the `accepted_evidence` setting of %s does not list `%s`", c.Name, e.Kind),
+				Kind:    e.Kind,
+				Enabled: e.Enabled,
+				Reason: fmt.Sprintf("the `accepted_evidence` setting of cluster %s does not list `%s`",
+					c.Name, e.Kind),
 				NextSteps: []api.Remedy{{Text: fix}},
 			}
 		}
@@ -223,7 +224,8 @@ func (j *Evaluator) ExplainEvidence() (ready *EvidenceStatus) {
 // ProposeRelease proposes to release the primary on the given evidence.
 func (j *Evaluator) ProposeRelease(e *EvidenceStatus) {
 	c, rule := j.Cluster, EvidenceRule(e.Kind)
-	j.Conclude(rule, "%s is failing over without waiting for %s to be fenced: %s", c.Name, c.PrimaryHost, e.Reason)
+	j.Conclude(rule, "%s is failing over without waiting for %s to be fenced. Reason: %s",
+		c.Name, c.PrimaryHost, e.Reason)
 	j.Propose(rule, j.Verdict.Summary, PlannedAction{
 		Kind:     ActionRelease,
 		Host:     c.PrimaryHost,
@@ -262,12 +264,12 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 		return entry.Unsafef("fast failover does not apply, because the primary has no valid lease left to revoke")
 	}
 	if !s.UsesFastFailover(c.Spec) {
-		return entry.Unsafef("fast failover cannot start, because it is disabled for %s", c.Name)
+		return entry.Unsafef("fast failover cannot start, because it is disabled for cluster %s", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
-		return entry.Unsafef("fast failover cannot start, because %s may still be up. The host must be unreachable "+
-			"from two witnesses, and the primary must also have lost its connection or missed a lease "+
-			"renewal", c.PrimaryHost)
+		return entry.Unsafef("fast failover cannot start, because %s may still be up. Two signs of a failure are "+
+			"required. One is that two witnesses cannot reach the host. "+
+			"The other is a lost connection or a missed lease renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

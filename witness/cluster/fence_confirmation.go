@@ -55,7 +55,8 @@ func checkEvidenceAccepted(spec *ClusterSpec, evidence host.Evidence) (bool, hea
 	for _, u := range spec.EffectiveEvidence() {
 		names = append(names, string(u))
 	}
-	text := fmt.Sprintf("`%s` is accepted as evidence that a failed member of %s has stopped", evidence, spec.Name)
+	text := fmt.Sprintf("`%s` is accepted as evidence that a failed member of cluster %s has stopped",
+		evidence, spec.Name)
 	if !ok {
 		text = evidenceNotAcceptedMessage(spec, evidence).String()
 	}

@@ -162,7 +162,7 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	// a primary at any time.
 	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
 		item.DeferIf = DeferIfHostAnswers
-		return item, subject + " is not confirmed off. It will be fenced unless its host responds"
+		return item, subject + " is not confirmed off. It will be fenced unless its host responds to the witnesses"
 	case former.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
 		return item, subject + " is not confirmed off. " +
@@ -185,7 +185,7 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 	servesOther := func(o *Cluster, member string) bool { return o.Primary == member && !o.LacksLivePrimary() }
 	switch {
 	case !hasDevice || !c.kind.UsesFenceDevices(c.Spec):
-		return errors.New("it has no fence device")
+		return errors.New("the cluster uses no fence device for its host")
 	case s.PendingPowerOff(former.Host) != nil:
 		return errors.New("a power-off is in progress")
 	case c.Settings.Pause:

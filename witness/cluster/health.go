@@ -192,7 +192,7 @@ func (w *RemediationBuilder) AddIneligible(spec *MemberSpec, reason string) {
 // ineligible and adds the steps that bring the host back.
 func (w *RemediationBuilder) AddStepsIfHostOff(spec *MemberSpec) bool {
 	if h := w.State.Host(spec.Host); h.IsBlocklisted() {
-		w.AddIneligible(spec, "must be unblocked in Ceph")
+		w.AddIneligible(spec, "must be removed from the Ceph blocklist")
 		w.NextSteps = append(w.NextSteps, BlocklistSteps(h)...)
 		return true
 	}

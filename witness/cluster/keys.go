@@ -172,8 +172,8 @@ func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 		if !c.Traits().ClientsWriteKeys {
 			return &entry.Error{
 				Code: entry.CodeLeaderKeyProtected, Rule: "leader-key.read-only",
-				Msg: fmt.Sprintf("the etcd keys of %s are read-only. This cluster elects its primary through the "+
-					"HTTP API (/v1/leases/%[1]s)", name),
+				Msg: fmt.Sprintf("the etcd keys of cluster %s are read-only. "+
+					"This cluster elects its primary through the HTTP API (/v1/leases/%[1]s)", name),
 			}
 		}
 		err := tx.State.checkSender(c, change.txn, rest, &change.events[i])

@@ -86,7 +86,7 @@ func (LeaseBase) CheckFence(s *Registry, c *Cluster, decision *Decision, planned
 	case c.PendingFence != nil:
 		return nil
 	case !planned.RevokeLease || !s.UsesFastFailover(c.Spec) || c.Settings.Pause:
-		return entry.Unsafef("primary %s is not fenced, because its lease is still valid", c.Primary)
+		return entry.Unsafef("primary %s will not be fenced, because its lease is still valid", c.Primary)
 	case !hasTwoFailureSignals(s, c):
 		return entry.Unsafef("fast failover requires two independent signals that %s is down. "+
 			"Examples are an unreachable host and an overdue lease renewal", planned.Host)
@@ -231,7 +231,7 @@ func (k LeaseBase) UntestedDeviceEffect(c *Cluster) string {
 	if !fast || !k.UsesFenceDevices(c.Spec) {
 		return ""
 	}
-	return "a failover waits for the lease to expire, although `fast_failover` is `on`"
+	return "a failover would wait for the lease to expire, although `fast_failover` is `on`"
 }
 
 // CheckStep returns nil, because LeaseBase adds no rule to those that apply to all kinds.

@@ -157,7 +157,7 @@ func CheckBlastRadius(s *Registry, c *Cluster, host string) (bool, health.Findin
 func FormatBlastRadius(ok bool, c *Cluster, host string, off int) string {
 	total := len(c.Spec.Members)
 	if c.Spec.DataOnCeph != "" {
-		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s unfenced. At least half must remain",
+		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s unfenced. At least half must remain unfenced",
 			host, total-off-1, total, c.Name)
 	}
 	if ok {

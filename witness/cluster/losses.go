@@ -113,7 +113,7 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 			}
 			l.Kind = "cluster"
 			l.Name = c.Name
-			l.CurrentState = u.Leader + " is primary, and the cluster is not configured yet"
+			l.CurrentState = u.Leader + " is primary, and the cluster is not in Quorate's configuration yet"
 			l.Add(host.LossVote,
 				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
 					"Patroni's credential has only the role cluster:%[1]s, "+

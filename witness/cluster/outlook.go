@@ -96,7 +96,8 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 		worst.Reason += ". A site failure would also need a manual failover"
 	}
 	conjunction := "and"
-	h := health.New(c.Name, health.CauseReady, "", "failover is automatic if a host, its BMC or its site fails")
+	h := health.New(c.Name, health.CauseReady, "",
+		"failover is automatic even if a host fails together with its BMC or site")
 	if worst.Cause != "" {
 		conjunction = "but"
 		h = health.New(c.Name, worst.Cause, "", "%s", worst.Reason)
@@ -208,7 +209,7 @@ func (f *Failure) placementSteps(c *Cluster) []api.Remedy {
 			},
 		}
 	case f.IsVM:
-		return []api.Remedy{{Text: "run each member of " + c.Name + " on a different hypervisor"}}
+		return []api.Remedy{{Text: "run each member of cluster " + c.Name + " on a different hypervisor"}}
 	case c.Traits().SinglePrimary:
 		return []api.Remedy{
 			{Text: "run a replica outside site " + f.Site + ", and keep the synchronous standbys outside that site"},
@@ -315,7 +316,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case canPowerOff && level.Evidence == host.EvidenceStorage:
 		if !verified && !level.Tested {
 			assessment.Cause = health.CauseUntestedDevice
-			assessment.Reason = fmt.Sprintf("%s would rely on an untested Ceph device. "+
+			assessment.Reason = fmt.Sprintf("%s would be handled by an untested Ceph device. "+
 				"That fence device might add the wrong addresses to the Ceph blocklist", failure)
 			assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
 				Text: "test the storage fence of " + failure.Host + " as described in docs/guides/ceph-fencing.md",
@@ -323,8 +324,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		}
 	case level.IsHypervisor && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
-		assessment.Reason = fmt.Sprintf("%s would rely on an untested fence device. Quorate never tests that device, "+
-			"because the test would power off the whole hypervisor", failure)
+		assessment.Reason = fmt.Sprintf("%s would be handled by an untested fence device. "+
+			"Quorate never tests that device, because the test would power off the whole hypervisor", failure)
 		assessment.NextSteps = EvidenceNextSteps(evidence)
 	case canPowerOff && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice

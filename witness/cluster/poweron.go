@@ -79,8 +79,8 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 func validatePowerOn(v *host.Validator, path string, spec *ClusterSpec, kind Kind) {
 	v.OneOf(path+".power_on", spec.PowerOn, "", PowerOnAuto, PowerOnManual)
 	if _, keyed := kind.(KeyedKind); !keyed && spec.PowerOn == PowerOnAuto {
-		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically. Quorate does not support this for "+
-			"Pacemaker clusters. Remove `power_on`, and use stonith-action=reboot in Pacemaker",
+		v.Add(path+".power_on", "hosts of cluster %q cannot be powered on automatically. Quorate does not support "+
+			"this for Pacemaker clusters. Remove `power_on`, and use stonith-action=reboot in Pacemaker",
 			spec.Name)
 	}
 }
@@ -108,7 +108,7 @@ func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
 		if !c.Traits().SinglePrimary {
 			return &powerOnBlocker{
 				rule:   rulePowerOnPolicy,
-				reason: "Pacemaker manages when a node of " + c.Name + " is powered on",
+				reason: "Pacemaker decides when a node of cluster " + c.Name + " is powered on",
 			}
 		}
 	}
@@ -171,7 +171,8 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	switch {
 	case state.LastSuccess != 0 && now.Sub(state.LastSuccess) < window:
 		blocker.rule = rulePowerOnRate
-		blocker.reason = fmt.Sprintf("a host is powered on automatically at most once in %s (`fence_window`)", window)
+		blocker.reason = fmt.Sprintf("it was already powered on automatically, "+
+			"and the limit is once in %s (`fence_window`)", window)
 	case now >= state.NotBefore:
 		return nil
 	case state.Attempts == 0:

@@ -292,11 +292,11 @@ func (q *RequestEvaluator) waitIfVoteMoving() bool {
 		health.Finding{
 			Rule:    "fence.vote",
 			Verdict: health.Wait,
-			Text:    "the quorum device has not decided yet which partition of " + c.Name + " gets its vote",
+			Text:    "the quorum device has not decided yet which partition of cluster " + c.Name + " gets its vote",
 		})
 	q.Verdict.DecisiveRule = "fence.vote"
 	q.Verdict.Summary = fmt.Sprintf("the request by %s to power off %s is waiting. "+
-		"The quorum device must first decide which partition of %s gets its vote",
+		"The quorum device must first decide which partition of cluster %s gets its vote",
 		placement.Member, q.Request.Host, c.Name)
 	return true
 }

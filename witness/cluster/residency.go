@@ -93,7 +93,8 @@ func (s *Registry) CheckGroupResidency(c *Cluster, member string) error {
 			continue
 		}
 		if err := other.CheckResidency(follower.Name, false); err != nil {
-			return fmt.Errorf("it cannot take over %s, which is in the same colocation group. In that cluster, %w",
+			return fmt.Errorf("it cannot take over cluster %s, which is in the same colocation group. "+
+				"In that cluster, %w",
 				other.Name, err)
 		}
 	}
@@ -133,7 +134,8 @@ func (c *Cluster) ResidencyViolations() (out []ResidencyViolation) {
 			out = append(out, ResidencyViolation{
 				Member:    m.Name,
 				IsPrimary: m.Name == c.Primary,
-				Text: fmt.Sprintf("%s is not a configured member of %s, so its data residency cannot be checked",
+				Text: fmt.Sprintf("%s is not a configured member of cluster %s, "+
+					"so its data residency cannot be checked",
 					m.Name, c.Name),
 				Remedy: api.Remedy{Text: "add " + m.Name + " to `members`, or stop it and delete its data"},
 			})
@@ -157,9 +159,9 @@ func withResidency(c *Cluster, h health.Health) health.Health {
 // AddResidencyStep adds the advice for a cluster that has no candidate for promotion, and in which
 // data residency excludes a running member.
 func (w *RemediationBuilder) AddResidencyStep(spec *MemberSpec) {
-	w.AddStep(fmt.Sprintf("%s cannot be promoted, because the data residency rules do not allow its location. Start "+
-		"or add a replica in %s. Alternatively, allow the jurisdiction of %[1]s in the `residency` setting of the "+
-		"services that depend on %[3]s",
+	w.AddStep(fmt.Sprintf("%s cannot be promoted, because the data residency rules do not allow its location. "+
+		"Start or add a replica in %s. Alternatively, "+
+		"allow the jurisdiction of %[1]s in the `residency` setting of the services that depend on cluster %[3]s",
 		spec.Name, strings.Join(w.Cluster.residency.Allowed, " or "), w.Cluster.Name), "", "")
 }
 

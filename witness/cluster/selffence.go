@@ -23,7 +23,7 @@ func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *Plann
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok || c.Spec.Member(planned.Member) == nil {
-		return entry.Unsafef("%s has no member %q that can fence itself", c.Name, planned.Member)
+		return entry.Unsafef("cluster %s has no member %q that can fence itself", c.Name, planned.Member)
 	}
 	return kind.CheckSelfFenced(s, c, planned.Member)
 }

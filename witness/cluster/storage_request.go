@@ -25,8 +25,8 @@ func (q *RequestEvaluator) requireSuitableDevice() bool {
 	text := "the witnesses cannot switch the power of " + name + ", because its only fence device is a Ceph device. "
 	switch {
 	case q.Request.AllowStorage:
-		text = name + " cannot be added to the Ceph blocklist until the lease of its primary has run out. " +
-			"To replace a running primary, use `witnessctl switchover`"
+		text = name + " cannot be added to the Ceph blocklist until the lease of the primary on that host has run " +
+			"out. To replace a running primary, use `witnessctl switchover`"
 	case q.Request.Kind == RequestFenceOn:
 		text += "To restore its access to Ceph, run `witnessctl fence unblock " + name + "`"
 	default:
@@ -70,9 +70,10 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 	ok := c == nil || s.Host(name).IsOff()
 	text := "no former primary is known to run on " + name
 	if !ok {
-		text = fmt.Sprintf("unblocking %s could corrupt the data of %s. The former primary has not reported that it "+
-			"has stopped, and its old connections to Ceph could write again. Reboot the host, and wait until the "+
-			"member reports to the witnesses. If you have verified that the service has stopped, add `--override %s`",
+		text = fmt.Sprintf("unblocking %s could corrupt the data of cluster %s. The former primary has not reported "+
+			"that it has stopped, and its old connections to Ceph could write again. Reboot the host, "+
+			"and wait until the member reports to the witnesses. If you have verified that the service has stopped, "+
+			"add `--override %s`",
 			name, c.Name, RuleUnblockStopped)
 	}
 	return ok, health.Finding{Rule: RuleUnblockStopped, Verdict: health.VerdictOf(ok), Text: text}
@@ -117,7 +118,7 @@ func (tx Tx) liftStorageFence(name string) {
 func BlocklistSteps(h *host.HostState) (steps []api.Remedy) {
 	if h.HasLostStorageFence() {
 		steps = append(steps, api.Remedy{
-			Text:    "if the service on " + h.Name + " may still be running, fence the host again now:",
+			Text:    "first, if the service on " + h.Name + " may still be running, fence the host again now:",
 			Command: "witnessctl fence off " + h.Name + " --allow-storage --reason 'its blocklist entry is missing'",
 		})
 	}

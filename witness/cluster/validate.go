@@ -205,14 +205,15 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 	case withoutPowerOff, seen[host.EvidenceStorage]:
 	case spec.Fencing == FencingSelf:
 		v.Add(path+".accepted_evidence",
-			"with these settings, cluster %q can never fail over. It has `fencing: self`, but does not accept "+
-				"self-fencing as evidence that the primary has stopped. Add %s to `accepted_evidence`",
+			"with these settings, cluster %q can never fail over. It has `fencing: self`, "+
+				"but does not accept self-fencing as evidence that the primary has stopped. "+
+				"Add `%s` to `accepted_evidence`",
 			spec.Name, host.EvidenceSelfFenced)
 	case !byPowerOff:
 		v.Add(path+".accepted_evidence",
 			"with these settings, every failover of cluster %q needs an operator's confirmation. "+
 				"To fail over automatically after a fence device powers the primary off, "+
-				"add %s or %s to `accepted_evidence`",
+				"add `%s` or `%s` to `accepted_evidence`",
 			spec.Name, host.EvidenceObservedOff, host.EvidenceFeedsOff)
 	}
 }
@@ -244,7 +245,7 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	case delay != 0 && !usesTime:
 		v.Add(path+".self_fencing_margin",
 			"`self_fencing_margin` has no effect, because cluster %q never waits for self-fencing. "+
-				"Remove the setting, or add %s to `accepted_evidence`",
+				"Remove the setting, or add `%s` to `accepted_evidence`",
 			spec.Name, host.EvidenceSelfFenced)
 	case spec.OnUnconfirmedFencing == UnconfirmedLeaseExpiry:
 		if on, timeout := longestWatchdog(v.Config, spec); delay < timeout {

@@ -65,7 +65,7 @@ func (m machineIdentity) changedIdentifiers(current machineIdentity) []string {
 		}
 	}
 	if recorded > 0 && common == 0 {
-		changed = append(changed, "all recorded machine identifiers")
+		changed = append(changed, "all of them")
 	}
 	return changed
 }
@@ -114,7 +114,8 @@ func (r *machineRecord) needsConfirmation(current machineIdentity) (reason strin
 	case r.Duplicated:
 		return "does not vote, because two copies of this witness are running at the same time", true
 	case len(changed) > 0:
-		return "does not vote, because it was moved or copied (changed: " + strings.Join(changed, ", ") + ")", true
+		return "does not vote, because it was moved or copied (machine identifiers that " +
+			"changed: " + strings.Join(changed, ", ") + ")", true
 	}
 	return "", false
 }

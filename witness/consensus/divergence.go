@@ -302,14 +302,14 @@ func (n *Node) watchDivergence(ctx context.Context, raftNode *raft.Raft) {
 		}
 		switch {
 		case verdict.outvoted:
-			n.haltDiverged("has stopped serving and voting, because its state differs from the state of " + names)
+			n.haltDiverged("has stopped serving and voting, because its data differs from the data of " + names)
 		case verdict.confirmed:
 			confirmedAt = time.Now()
 			n.resume()
 		case time.Since(confirmedAt) >= grace && n.InService():
 			n.suspend(health.ImpairedDisputed, fmt.Sprintf(
-				"has stopped serving, because its state differs from the state of %s. Neither state has been "+
-					"confirmed by a majority of the witnesses", names))
+				"has stopped serving, because its data differs from the data of %s. "+
+					"Neither version of the data has been confirmed by a majority of the witnesses", names))
 			n.handOver(raftNode) // Another witness may have the majority that this one cannot see.
 		}
 	}

@@ -38,7 +38,7 @@ func newMetrics(n *Node) *metrics {
 			Namespace: ns,
 			Subsystem: sub,
 			Name:      "apply_duration_seconds",
-			Help:      "Time to apply one batch of committed entries.",
+			Help:      "Time to apply one batch of committed Raft log entries.",
 			Buckets:   prometheus.ExponentialBuckets(50e-6, 4, 8), // The buckets range from 50 µs to 0.8 s.
 		}),
 		forwards: vec("forwarded_requests_total", "Requests forwarded to the Raft leader.", "call"),

@@ -216,6 +216,7 @@ func rejectedMoveImpairment(name, to, reason string) *health.Impairment {
 		Witness: name,
 		Cause:   health.ImpairedAddressRejected,
 		Peer:    to,
-		Reason:  textutil.TruncateDetail("changed its address to " + to + ", which was rejected: " + reason),
+		Reason: textutil.TruncateDetail("changed its address to " + to +
+			", but another witness rejected that address: " + reason),
 	}
 }

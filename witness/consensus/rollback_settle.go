@@ -150,8 +150,8 @@ func (r *rollback) formatEvent(name string) string {
 	}
 	if r.TooFewReliablePeers {
 		return text + ". It is unknown whether entries were lost. If the witness machines were restored from " +
-			"snapshots, follow docs/guides/backup.md. Otherwise, give each VM a fixed generation ID to prevent false " +
-			"alarms"
+			"snapshots, follow docs/guides/backup.md. If no snapshot was restored, " +
+			"give each VM a fixed generation ID to prevent false alarms"
 	}
 	return text + ". No entries are known to be lost"
 }

@@ -86,7 +86,7 @@ func Restore(
 	if err := issueRestoredIdentity(cfg, certDir, state, content.DataKeys); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", archive.StateHash, takenAt)
+	fmt.Fprintf(w, "Restored the backup taken at %[2]s (state hash %[1]s).\n", archive.StateHash, takenAt)
 	printRestoreNotice(w, "This witness", state)
 	addWitnessesHint := "Add the other witnesses with `witnessctl witness invite`. " +
 		"Give each a name that no witness has used before."

@@ -67,7 +67,7 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 	c.waitForCondition(alert.WitnessDiverged)
 	for _, path := range []string{"/v1/status", "/v1/clusters/demo/role/primary"} {
 		status, body := c.callAPI(2, "GET", path, "")
-		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "its state differs") {
+		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "its data differs") {
 			t.Errorf("%s: %d %s", path, status, body)
 		}
 	}

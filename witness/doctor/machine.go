@@ -127,7 +127,7 @@ func checkDiskSpace(_ context.Context, m *Machine) []api.Condition {
 					Command: "du -xh / | sort -h | tail -20",
 				},
 				{
-					Text:    "if the witness has stopped because the disk was full:",
+					Text:    "if the witness has stopped because the disk was full, restart it:",
 					Host:    m.Name,
 					Command: "systemctl restart witnessd",
 				},

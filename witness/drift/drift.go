@@ -72,7 +72,7 @@ type ReceivedReport struct {
 // Difference is one difference between witnesses, or one problem of a single witness, such as an
 // expiring certificate.
 type Difference struct {
-	ID        string   `json:"id" doc:"ID of the comparison"`
+	ID        string   `json:"id" doc:"ID of the check that found the difference, such as drift.version"`
 	Severe    bool     `json:"severe" doc:"true if the difference can affect a failover"`
 	Witnesses []string `json:"witnesses" doc:"names of the witnesses that differ from the others"`
 	Text      string   `json:"text" doc:"description of the difference"`

@@ -169,7 +169,7 @@ var Causes = []CauseInfo{
 	{
 		CauseUnknownSite,
 		Partial,
-		"a host or a witness has no site, so the effect of a site failure is unknown",
+		"a host or a witness has no `site` setting, so the effect of a site failure is unknown",
 		"set `site` for all hosts and witnesses",
 	},
 	{

@@ -122,26 +122,27 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedCertificate:
 		return []api.Remedy{
 			{
-				Text:    "find out which certificate is affected, and whether the clock is correct:",
+				Text:    "first check the certificate and the clock of this witness:",
 				Host:    name,
 				Command: "witnessd doctor",
 			},
 			{
-				Text: "replace the certificate with a renewed one, " +
-					"or create an invitation to get a new certificate:",
+				Text: "if the certificate is wrong or expired, replace it. " +
+					"To get a new certificate from the witnesses, create an invitation:",
 				Command: "witnessctl witness invite",
 			},
 		}
 	case ImpairedRolledBack:
 		return []api.Remedy{
-			{Text: "start the other witnesses. This witness rejoins automatically as soon as they respond"},
-			{Text: "if the only sign of a rollback is a changed VM generation ID, this may be a false alarm. If you " +
-				"are sure that the VM was not restored from a snapshot, set `hardware: {ignore_vm_generation_id: " +
-				"true}` in witnessd.yaml, and start the witness"},
+			{Text: "start the other witnesses if they are down. " +
+				"This witness rejoins automatically as soon as they respond"},
+			{Text: "a changed VM generation ID alone can be a false alarm. You can skip the wait, " +
+				"but only if you are sure that the VM was not restored from a snapshot. To do so, " +
+				"set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and restart the witness"},
 			{
-				Text: "use this last resort only if the missing witnesses are permanently lost. " +
-					"Stop all surviving witnesses. " +
-					"Then run the recovery on one of them, preferably a witness that was not rolled back:",
+				Text: "only if the missing witnesses are permanently lost, recover without them as a last resort. " +
+					"Stop all surviving witnesses. Then run the recovery on one of them, " +
+					"preferably a witness that was not rolled back:",
 				Host:    name,
 				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
 			},
@@ -176,7 +177,7 @@ func (i *Impairment) NextSteps() []api.Remedy {
 				Command: "witnessctl witness remove " + name + " --reason 'its state has diverged'",
 			},
 			{
-				Text: "join it again under a new name with an empty data directory " +
+				Text: "then join it again under a new name with an empty data directory " +
 					"(docs/guides/replace-witness.md):",
 				Command: "witnessctl witness invite",
 			},

@@ -328,7 +328,8 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = host + " appears to be down. Witness overload is unlikely to be the cause"
+		finding.Text = host + " appears to be down. No witness has rejected its requests, " +
+			"so a false alarm from overloaded witnesses is unlikely"
 	} else {
 		reasons := strings.Join(append(rejections, overloads...), ", ")
 		finding.Text = fmt.Sprintf("%s may only appear to be down, because %s", host, reasons)

@@ -109,7 +109,8 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 		}
 		at := fmt.Sprintf("%s.fence[%d]", path, i)
 		if d.Hypervisor != "" {
-			v.Add(at+".device", "the Ceph device %q cannot power off a hypervisor. Remove its `hypervisor`", d.Name)
+			v.Add(at+".device", "the Ceph device %q cannot power off a hypervisor. Remove its `hypervisor` setting",
+				d.Name)
 		}
 		isMisplaced := func(other FenceStep) bool {
 			device := v.Config.Device(other.Device)

@@ -120,7 +120,7 @@ func (a *API) defaultConditions(_ context.Context, v witness.View, healths map[s
 }
 
 type runbookInput struct {
-	Kind string `path:"kind" maxLength:"63" doc:"kind of the condition"`
+	Kind string `path:"kind" maxLength:"63" doc:"kind of alert, as listed by 'witnessctl alert kinds'"`
 }
 
 // getRunbook returns the runbook for a kind of alert as plain text. It needs no authentication:

@@ -162,13 +162,13 @@ func newRoleMatcher(
 func describeRoleCheck(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleCheckResponse) string {
 	switch {
 	case out.HasRole && in.member != "":
-		return fmt.Sprintf("%s has the role %s in %s", in.member, in.Role, c.Name)
+		return fmt.Sprintf("%s has the role %s in cluster %s", in.member, in.Role, c.Name)
 	case out.HasRole:
-		return fmt.Sprintf("%s has a member with the role %s", c.Name, in.Role)
+		return fmt.Sprintf("cluster %s has a member with the role %s", c.Name, in.Role)
 	case in.Role == api.RolePrimary && len(out.Members) == 0:
 		return fmt.Sprintf("%s: %s", out.Health.Status, out.Health.Reason)
 	case in.member != "":
-		return fmt.Sprintf("%s is unavailable or does not have the role %s in %s", in.member, in.Role, c.Name)
+		return fmt.Sprintf("%s is unavailable or does not have the role %s in cluster %s", in.member, in.Role, c.Name)
 	}
-	return fmt.Sprintf("%s has no available member with the role %s", c.Name, in.Role)
+	return fmt.Sprintf("cluster %s has no available member with the role %s", c.Name, in.Role)
 }

@@ -39,7 +39,7 @@ type confirmInput struct {
 	Body struct {
 		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the caller's own name is recorded"`
 		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
-		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key, as in a fencing request"`
+		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key: a unique string that makes it safe to retry this request"`
 	}
 }
 

@@ -90,7 +90,7 @@ func (a *API) operationTable() map[string][]operation {
 	noChecks := errorIf(o.Checker == nil, entry.CodeNotFound, "health checks are not available on this witness")
 	noRouting := errorIf(o.Routing == nil, entry.CodeNotFound, "the routing status is not available on this witness")
 	noMemberReports := errorIf(o.MemberReports == nil, entry.CodeNotFound,
-		"reports about members are not available on this witness")
+		"reports of configuration drift and replication slots are not available on this witness")
 	noHostHardware := errorIf(o.HostHardware == nil, entry.CodeNotFound,
 		"the hardware health of hosts is not available on this witness")
 	noReports := errorIf(o.SignedReport == nil, entry.CodeNotFound, "signed reports are not available on this witness")
@@ -128,7 +128,8 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionRead,
 				partial:    true,
 				register:   serveState(a.getReplicationMap),
-				summary:    "Get the sites, and the members, replication modes and client routes of the clusters",
+				summary: "Get the sites and clusters, with each cluster's members, " +
+					"replication mode and client routes",
 			},
 			{
 				id:         "round-trip-history",
@@ -532,7 +533,7 @@ func (a *API) operationTable() map[string][]operation {
 				partial:    true,
 				urgent:     true,
 				register:   serveJSON(a.newPauseHandler(true)),
-				summary:    "Resume a paused execution",
+				summary:    "Resume a paused recovery plan",
 			},
 			{
 				id:         "abort-execution",
@@ -1343,7 +1344,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "PUT /v1/access/principals/{name}",
 				permission: access.PermissionAccess,
 				register:   serveJSON(a.setPrincipal),
-				summary:    "Create or update a principal",
+				summary:    "Create or update a principal (a user or service account)",
 			},
 			{
 				id:         "delete-principal",

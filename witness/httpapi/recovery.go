@@ -180,7 +180,8 @@ func (a *API) startFailback(ctx context.Context, in *failbackInput) (*executionO
 	}
 	if in.Body.To != "" {
 		return nil, errorf(entry.CodeInvalid,
-			"to: a failback accepts no target, because each cluster returns to its previous primary. Omit `to`")
+			"a failback does not accept the field `to`, because each cluster returns to its previous primary. "+
+				"Omit the field")
 	}
 	return a.startExecution(ctx, recovery.StartRequest{Plan: e.Plan, FailbackOf: in.ID}, in.IdempotencyInput, in.Body)
 }

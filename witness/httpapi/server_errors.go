@@ -120,12 +120,12 @@ type Error struct {
 	api.Meta
 	api.RequestOutcome
 	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
-	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. Some rules can be overridden by passing this ID"`
+	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. To override the rule, if it allows that, repeat the request with this ID in the 'override' field"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
-	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`
+	Explain string           `json:"explain,omitempty" doc:"command that you can run to see why the request was rejected"`
 	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`
-	Errors  api.ConfigErrors `json:"errors,omitempty" doc:"all errors in the configuration"`
-	Losses  []host.Loss      `json:"losses,omitempty" doc:"how the configuration change would disrupt running services"`
+	Errors  api.ConfigErrors `json:"errors,omitempty" doc:"all errors that were found in the submitted configuration"`
+	Losses  []host.Loss      `json:"losses,omitempty" doc:"how the rejected configuration change would have disrupted running services"`
 	Key     string           `json:"key,omitempty" doc:"idempotency key of the request. It is present if the witness does not know whether the request took effect. Look the request up with GET /v1/requests?key=KEY"`
 
 	status int // status overrides the HTTP status of Code if it is not 0.

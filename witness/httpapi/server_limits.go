@@ -59,7 +59,7 @@ func (a *API) acquireSlotFromPool(ctx context.Context, forRequestStatus bool) (r
 				"Use another witness, or send the request without the `wait` parameter", maxStreams)
 	case hasOwnLimit && p.byPrincipal[name] >= maxStreamsPerPrincipal:
 		return nil, errorf(entry.CodeExhausted,
-			"this witness allows at most %d long-polling requests and event streams for %s. "+
+			"this witness allows at most %d long-polling requests and event streams for account %s. "+
 				"Close some of them, or send the request without the `wait` parameter", maxStreamsPerPrincipal, name)
 	}
 	p.taken += shared

@@ -38,8 +38,8 @@ func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 		refusal = &entry.Error{
 			Code: entry.CodeExhausted,
 			Rule: ruleEntryRate,
-			Msg: "this attempt was refused, because " +
-				"this client sends changes faster than the witnesses accept them. Try again in a second",
+			Msg: "the request was refused, because this client has exceeded its rate limit for changes. " +
+				"Try again in a second",
 		}
 	}
 	if refusal == nil {

@@ -40,7 +40,7 @@ func (a *API) newServiceFilter(ctx context.Context, s *witness.State) func(name 
 // and for one that the caller may not view, so that it does not reveal the names of services.
 func (a *API) findService(ctx context.Context, s *witness.State, name string) (*service.Spec, error) {
 	if !a.newServiceFilter(ctx, s)(name) {
-		return nil, errorf(entry.CodeNotFound, "service %q does not exist, or you may not view it. "+
+		return nil, errorf(entry.CodeNotFound, "service %q does not exist, or you have no permission to view it. "+
 			"List the services with `witnessctl service list`", name)
 	}
 	return s.Config.Service(name), nil

@@ -27,7 +27,7 @@ func listServiceReports(_ context.Context, s *witness.State, _ *ReadInput) (admi
 }
 
 type availabilityInput struct {
-	Month   string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"month in UTC; the default is the latest month that has a record"`
+	Month   string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"month in UTC; the default is the latest month for which availability was recorded"`
 	Service string `query:"service" maxLength:"63" doc:"only the service with this name"`
 	ReadInput
 }

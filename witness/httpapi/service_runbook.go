@@ -115,9 +115,8 @@ func (a *API) checkCanSignOff(ctx context.Context, s *witness.State, content sig
 		if len(subject.Clusters) > 0 && !canReadAllClusters(canRead, subject.Clusters) {
 			return a.denyAccess(callerOf(ctx), access.Decision{
 				Rule: "access.scope",
-				Reason: "you cannot sign off this runbook, because it includes a recovery plan " +
-					"that you may not view. " +
-					"Ask an approver who may view all clusters",
+				Reason: "you cannot sign off this runbook, because you have no permission to view one of its " +
+					"recovery plans. Ask an approver who can view all clusters",
 			})
 		}
 	}

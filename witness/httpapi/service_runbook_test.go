@@ -51,7 +51,7 @@ services: [{name: shop, depends_on: [cluster:demo]}, {name: payroll, depends_on:
 	must.Equal(t, d.getSignOff("demo-approver").ChangesOmitted, runbook.OmittedRestricted)
 	d.expectStatus(http.StatusConflict, "POST", shopSignOff, first, "Who", "approver")
 	must.Contain(t, d.expectStatus(http.StatusForbidden, "POST", shopSignOff, d.signOffBody("demo-approver"),
-		"Who", "demo-approver"), "a recovery plan that you may not view")
+		"Who", "demo-approver"), "no permission to view one of its recovery plans")
 	d.expectStatus(http.StatusOK, "POST", shopSignOff, d.signOffBody("approver"), "Who", "approver")
 
 	for who, seesPlan := range map[string]bool{"viewer": true, "demo-approver": false} {

@@ -40,7 +40,7 @@ services:
 	}
 	for _, name := range []string{"payroll", "missing"} {
 		must.Contain(t, d.expectStatus(http.StatusNotFound, "GET", "/v1/services/"+name, "", "Who", "bot"),
-			"does not exist, or you may not view it")
+			"does not exist, or you have no permission to view it")
 	}
 }
 

@@ -80,7 +80,7 @@ func viewStepApproval(ctx context.Context, v witness.View, e *recovery.Execution
 	if step.Message != "" {
 		note = " (" + step.Message + ")"
 	}
-	text := fmt.Sprintf("%s is waiting for approval at step %s%s%s",
+	text := fmt.Sprintf("%s is waiting for approval at step %q%s%s",
 		executionName(e), id, note, requestReason(e.Who.Reason))
 	// The start of the step includes the periods without a Raft leader, and v.Now does not, so they
 	// are subtracted.

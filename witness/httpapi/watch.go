@@ -50,8 +50,9 @@ func watchParams(op *operation) []*huma.Param {
 			Name:   "index",
 			In:     "query",
 			Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)},
-			Description: "value of `index` from an earlier response, for long polling. The request then waits for a " +
-				"change, but may also return unchanged data. With index=0, the request returns immediately",
+			Description: "value of `index` from an earlier response, for long polling. " +
+				"The request waits until the data changes or the `wait` time has passed. " +
+				"It may also return earlier with unchanged data. With index=0, the request returns immediately",
 		},
 	}
 	if op.hasOwnWait {

@@ -114,8 +114,8 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 		return nil, &entry.Error{
 			Code: entry.CodeRefused,
 			Rule: "settings.move",
-			Msg: "cannot change the address of " + n.Name + ". The other witnesses would have no quorum while it is " +
-				"disconnected. Bring all other witnesses back up first",
+			Msg: "cannot change the address of " + n.Name + ". The change disconnects this witness briefly, " +
+				"and too few others are up to keep a quorum. Bring all other witnesses back up first",
 		}
 	}
 	if unhealthy := n.firstUnhealthyPeer(); preview.Risky && !in.Force && unhealthy != "" {

@@ -209,8 +209,8 @@ func renewalObservation(clusterName string, sinceRenewal, limit time.Duration) h
 func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
-			c.unknownResult(a, "the result is unknown, because the witness assigned to the power action did not "+
-				"report back in time. The action is no longer needed and will not be retried"))
+			c.unknownResult(a, "the witness that was assigned to the power action did not report a result in time. "+
+				"The action is no longer needed and will not be retried"))
 	}
 	return out
 }

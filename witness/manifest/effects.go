@@ -20,8 +20,8 @@ var changeEffects = map[string]string{
 	"devices.settings":   "the next power-off uses the new settings. Test them with `witnessctl fence test HOST`",
 	"devices.power_feed": "this setting is used only to find single points of failure",
 	"devices.site":       "this setting is used only to find single points of failure",
-	"devices.hypervisor": "this setting marks the device as one that powers off a whole hypervisor, " +
-		"including all its guests",
+	"devices.hypervisor": "this setting names the hypervisor that the device powers off. " +
+		"A power-off stops all VMs on that hypervisor",
 
 	"+hosts": "cluster members can run on this host, and the witnesses monitor it",
 	"-hosts": "the host can no longer be fenced, and its addresses are removed from DNS",
@@ -68,24 +68,25 @@ var changeEffects = map[string]string{
 	"clusters.tier": "the tier sets the approval policy, RTO, RPO and permitted roles of the cluster",
 	"clusters.approval": "`approval` controls which requests for the cluster need approval from a " +
 		"second user",
-	"clusters.approval_timeout": "a request waits at most this long for approval",
-	"clusters.fence_limit":      "this setting limits how often a host can be fenced without an operator's override",
-	"clusters.fence_window":     "this setting limits how often a host can be fenced without an operator's override",
+	"clusters.approval_timeout": "a fencing or switchover request expires if no second user approves it " +
+		"within this time",
+	"clusters.fence_limit":  "this setting limits how often a host can be fenced without an operator's override",
+	"clusters.fence_window": "this setting limits how often a host can be fenced without an operator's override",
 	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
 		"a failover",
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
-	"clusters.data_on_ceph": "a Ceph blocklist entry can replace the power-off of a failed primary. " +
+	"clusters.data_on_ceph": "a failed primary can be fenced with the Ceph blocklist instead of being powered off. " +
 		"This requires that all of the primary's data is on this Ceph cluster",
 	"clusters.wait_for_all": "`wait_for_all` must match corosync.conf. " +
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
 		"corosync-qnetd. That includes the known defects of corosync-qnetd",
 	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
-		"Each member keeps the old value until it starts a new session with the witnesses",
+		"Each member keeps using the previous `ttl` until it starts a new session with the witnesses",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
 	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. If the cluster " +
 		"has `fencing: self`, only members that use this method can be promoted",
-	"clusters.preferred_site": "members at this site get the first chance to become primary",
+	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
 	"clusters.max_lag_time":    "a replica is not promoted if it has been disconnected or lagging for longer than this",
@@ -108,20 +109,20 @@ var changeEffects = map[string]string{
 	"clusters.members.port": "SRV records and health checks use the new port",
 	"clusters.members.node_id": "`node_id` must match `nodeid` in corosync.conf, " +
 		"or the node does not get the quorum device's vote",
-	"clusters.members.dns_records": "these records are served under the DNS name for the member's current role " +
-		"(primary or replica)",
+	"clusters.members.dns_records": "these records are served under the primary's DNS name while this member is the " +
+		"primary, and under the replicas' DNS name while it is a replica",
 
 	"+tiers":                 "clusters can be assigned to this tier",
 	"-tiers":                 "clusters can no longer be assigned to this tier",
 	"tiers.rto":              "this RTO is the target for the downtime of a failover in this tier",
 	"tiers.rpo":              "this RPO is the target for the data loss of a failover in this tier",
 	"tiers.approval":         "`approval` controls which requests in this tier need approval from a second user",
-	"tiers.approval_timeout": "a request waits at most this long for approval",
+	"tiers.approval_timeout": "a fencing or switchover request expires if no second user approves it within this time",
 	"tiers.fence_roles":      "these roles can fence hosts in this tier",
 	"tiers.switchover_roles": "these roles can switch over clusters in this tier",
 	"tiers.approve_roles":    "these roles can approve requests in this tier",
-	"tiers.alert_severity": "alerts about the clusters in this tier get this severity instead of `warning` " +
-		"or `critical`",
+	"tiers.alert_severity": "for the clusters in this tier, this severity replaces the default severity of `warning` " +
+		"and `critical` alerts",
 	"tiers.drill_interval": "a service in this tier is shown as overdue if it has had no drill for this long",
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",
@@ -148,9 +149,10 @@ var changeEffects = map[string]string{
 	"services.rto": "this RTO is the target for the downtime of the service",
 	"services.rpo": "this RPO is the target for the data loss of the service",
 
-	"+zones":             "the witnesses serve this DNS zone",
-	"-zones":             "the witnesses refuse DNS queries for this zone",
-	"zones.name":         "only the spelling of the zone name changes",
+	"+zones": "the witnesses serve this DNS zone",
+	"-zones": "the witnesses refuse DNS queries for this zone",
+	"zones.name": "the zone stays the same. Only the way in which its name is written changes, " +
+		"such as a trailing dot",
 	"zones.admin":        "this contact appears in the SOA record of the zone",
 	"zones.ttl":          "clients can cache a DNS response for this long",
 	"zones.negative_ttl": "clients can cache a negative DNS response (NXDOMAIN) for this long",
@@ -208,8 +210,8 @@ var changeEffects = map[string]string{
 	"+routers": "the witnesses connect to this router, and announce their routes to it",
 	"-routers": "the witnesses close their BGP sessions with this router, so it no longer receives their routes",
 	"routers":  "the BGP sessions with this router may restart, which can interrupt its routes",
-	"routers.site": "the router's site is used to find single points of failure. It also determines which witnesses " +
-		"must be able to reach the service addresses. The BGP sessions do not change",
+	"routers.site": "the router's site is used to find single points of failure. The witnesses at that site are also " +
+		"expected to reach the service addresses in their checks. The BGP sessions do not change",
 
 	"+witnesses": "these settings of the witness are used only for analysis. " +
 		"They help to find single points of failure and to predict the impact of a site failure",
@@ -245,7 +247,7 @@ var changeEffects = map[string]string{
 
 	"+freezes": "planned switchovers are blocked during this change freeze, unless an operator overrides the freeze",
 	"-freezes": "the change freeze no longer blocks planned switchovers",
-	"freezes":  "the change freeze applies at different times or to different clusters",
+	"freezes":  "the change freeze blocks planned switchovers according to its new settings",
 
 	"+rules": "plan steps that violate this rule are blocked, unless an operator overrides the rule",
 	"-rules": "the rule no longer blocks any plan step",

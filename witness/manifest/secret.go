@@ -123,8 +123,8 @@ func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.
 		if entry.IsSealed(value) {
 			errs = append(errs, host.ValidationError{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, key),
-				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
-					"Enter the unencrypted secret. To keep the current secret, enter the placeholder %s",
+				Msg: fmt.Sprintf("the value of `%s` looks like a secret that Quorate has already encrypted. "+
+					"Either enter the unencrypted secret, or keep the current secret by entering the placeholder %s",
 					key, SecretMask),
 			})
 			continue

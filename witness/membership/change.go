@@ -56,7 +56,7 @@ type ChangeEvaluation struct {
 	Warnings    []string     `json:"warnings,omitempty"`
 	Rule        string       `json:"rule,omitempty" doc:"ID of the rule that forbids the change"`
 	Reason      string       `json:"reason,omitempty" doc:"why the rule forbids the change"`
-	Overridable bool         `json:"overridable,omitempty" doc:"true if you can override the rule by passing its ID"`
+	Overridable bool         `json:"overridable,omitempty" doc:"true if you can force the change by repeating the request with the rule's ID in the 'override' field"`
 }
 
 // QuorumOf counts the voters and the live voters in members, and derives the majority and the
@@ -232,7 +232,8 @@ func (j *changeEvaluator) evaluateUpdate(name, peer string) error {
 		}
 	}
 	j.result.Steps = append(j.result.Steps,
-		fmt.Sprintf("check that %s responds at %s, and use that address instead of %s", name, peer, witness.Peer))
+		fmt.Sprintf("check that %s responds at %s, and use that address instead of its old address %s",
+			name, peer, witness.Peer))
 	witness.Peer = peer
 	witness.Alive = true
 	return nil
@@ -276,8 +277,8 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 	if down < 0 || quorum.Alive > (quorum.Voters+1)/2 {
 		return nil
 	}
-	return fmt.Errorf("%s is down, so the new witness %s cannot get a vote yet. Adding a voter now would put the "+
-		"quorum at risk. Start %[1]s first, or remove it with `witnessctl witness remove "+
+	return fmt.Errorf("%s is down, so the new witness %s cannot become a voter yet. With one more voter, the quorum "+
+		"would depend on the new witness staying up. Start %[1]s first, or remove it with `witnessctl witness remove "+
 		"%[1]s`", j.members[down].Name, name)
 }
 

@@ -468,7 +468,7 @@ func (c *Certificate) RenewalRemedies() []api.Remedy {
 	if c.Kind == "qdevice" {
 		return []api.Remedy{
 			{
-				Text: "issue a new certificate for the nodes of " + c.Name +
+				Text: "issue a new certificate for the nodes of cluster " + c.Name +
 					". This command needs a copy of corosync.conf from one of the nodes:",
 				Command: "witnessctl cluster adopt --corosync corosync.conf",
 			},

@@ -31,7 +31,8 @@ type WitnessSpec struct {
 // dependencyAdvice describes, for each kind of service, what its failure means for the witnesses
 // and how to prepare for it.
 var dependencyAdvice = map[string]string{
-	"dns":      "If it fails, witnesses cannot reach each other by host name. Use IP addresses as peer addresses",
+	"dns": "If that service fails, the witnesses cannot reach each other by host name. " +
+		"Use IP addresses as peer addresses",
 	"identity": "If it fails, users cannot sign in with SSO. As a fallback, give an operator a client certificate",
 	"ntp": "If it fails, the clocks may drift. " +
 		"A wrong clock breaks certificates and DNSSEC, but not failover decisions. " +
@@ -152,7 +153,7 @@ func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) 
 				continue
 			case heartbeat > 0 && roundTrip*roundTripsPerHeartbeat > heartbeat:
 				risk.Kind = "slow"
-				risk.Text = fmt.Sprintf("one lost packet between %s and %s can cause a Raft election. "+
+				risk.Text = fmt.Sprintf("a single lost packet between %s and %s could trigger a Raft leader election. "+
 					"The round trip takes %s, which is too long for the heartbeat timeout of %s. "+
 					"Set `timing.heartbeat` to %s or more on all witnesses",
 					a.Name, b.Name, roundTrip.Round(time.Millisecond), heartbeat,
@@ -160,7 +161,8 @@ func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) 
 			case roundTrip < sameSiteRoundTrip && a.Site != b.Site:
 				risk.Kind = "near"
 				risk.Text = fmt.Sprintf("%s and %s may be at the same location and could fail together. "+
-					"Their configured sites differ (%s, %s), but the network round trip between them takes under %s",
+					"Their configured sites differ (%s, %s), but their network round trip is under %s, "+
+					"which is typical of a single site",
 					a.Name, b.Name, formatSite(a.Site), formatSite(b.Site), sameSiteRoundTrip)
 			default:
 				continue

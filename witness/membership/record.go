@@ -145,7 +145,7 @@ type FormerAddress struct {
 	Peer        string `json:"peer" doc:"former address, as host:port"`
 	CurrentPeer string `json:"now,omitempty" doc:"current address, as host:port; absent if the witness was removed"`
 	ChangedAt   int64  `json:"left" doc:"time at which the witness changed its address or was removed, in Unix milliseconds"`
-	Reverted    bool   `json:"tried,omitempty" doc:"true if this address was only temporary: the witness moved back to its earlier address within an hour"`
+	Reverted    bool   `json:"tried,omitempty" doc:"true if the witness used this address for less than an hour, and then returned to the address that it had before"`
 }
 
 // maxFormerAddresses limits how many former addresses are remembered. The oldest is dropped first.

@@ -10,12 +10,12 @@ import (
 // WitnessInfo describes one witness as another witness sees it.
 type WitnessInfo struct {
 	Name    string `json:"name"`
-	Peer    string `json:"peer" doc:"address of the peer port"`
+	Peer    string `json:"peer" doc:"address at which the other witnesses reach this witness, as host:port"`
 	API     string `json:"api,omitempty" doc:"URL of the HTTP API, if known"`
 	Version string `json:"version,omitempty" doc:"Quorate version, if known"`
 	Alive   bool   `json:"alive" doc:"true if the listed witness was recently in contact with the witness that answered this API request"`
 	Voter   bool   `json:"voter"`
-	Site    string `json:"site,omitempty" doc:"site that the witness reports"`
+	Site    string `json:"site,omitempty" doc:"site at which the witness runs, as reported by the witness itself"`
 
 	Appliance bool               `json:"appliance,omitempty" doc:"true if the witness runs the appliance image, which has no shell access"`
 	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"reason why the witness is unhealthy; an unhealthy witness may still be reachable"`

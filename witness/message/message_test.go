@@ -23,12 +23,13 @@ import (
 func TestRenderAfterRoundTrip(t *testing.T) {
 	start := time.Date(2026, 3, 1, 12, 0, 0, 0, time.FixedZone("", 3600))
 	for want, m := range map[string]Message{
-		"":                                      None,
-		"a\uFFFD<b>":                            Text("a\xff<b>"),
-		"{{.text}}":                             New("audit.note", "text", "{{.text}}"),
-		"a, b and 1 more; c":                    Join([]Message{JoinFirst([]string{"a", "b", "c"}, 2), Text("c")}),
-		"about 1m30s":                           New("witness.age", "age_seconds", 90*time.Second, "estimated", true),
-		"add data key 18446744073709551615":     New("command.data-key", "key", uint64(math.MaxUint64)),
+		"":                   None,
+		"a\uFFFD<b>":         Text("a\xff<b>"),
+		"{{.text}}":          New("audit.note", "text", "{{.text}}"),
+		"a, b and 1 more; c": Join([]Message{JoinFirst([]string{"a", "b", "c"}, 2), Text("c")}),
+		"about 1m30s":        New("witness.age", "age_seconds", 90*time.Second, "estimated", true),
+		"add version 18446744073709551615 of the encryption key for secrets": New("command.data-key",
+			"key", uint64(math.MaxUint64)),
 		"is scheduled for 2026-03-01 11:00 UTC": New("drill.scheduled", "start_at", start),
 		`from.newer-version {"host":"db1"}`:     New("from.newer-version", "host", "db1"),
 		`host.returned {}`:                      New("host.returned"),

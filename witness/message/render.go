@@ -56,6 +56,7 @@ var templateFuncs = template.FuncMap{
 	"join":       strings.Join,
 	"list":       joinWithAnd,
 	"trimPrefix": strings.TrimPrefix,
+	"trimSuffix": strings.TrimSuffix,
 	"domain":     func(name string) string { return strings.TrimSuffix(name, ".") },
 	"action":     ActionName,
 	"signal":     describeSignal,

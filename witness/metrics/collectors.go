@@ -72,8 +72,9 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 // connections of each limiter. The key of limiters is the name of the port.
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"quota_used_ratio": newGauge("Highest quota usage for this resource, from 0 to 1 (exhausted). "+
-			"Both the per-client quotas and the total quota are considered.", "port", "resource"),
+		"quota_used_ratio": newGauge("Quota usage for the resource in the 'resource' label, from 0 to 1 (exhausted). "+
+			"The value is for the fullest quota, which is either one client's quota or the total for all clients.",
+			"port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
 		"connections_authenticated": newGauge("Number of open connections whose client has been identified.", "port"),
@@ -97,8 +98,8 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of problems found across all witnesses. "+
-			"A problem is a difference between witnesses or an expiring certificate.", "id"),
+		"drift_findings": newGauge("Number of differences between the witnesses (drift) and expiring certificates. "+
+			"The 'id' label names the kind of problem.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}
 		for _, f := range found() {

@@ -21,7 +21,7 @@ type MemberReports interface {
 func NewMemberDriftCollector(state func() *witness.State, reports MemberReports) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"member_drift_differences": newGauge("Number of unexpected configuration differences between the members. "+
-			"Absent if the comparison is incomplete and has found no difference.", "cluster"),
+			"If the members could not be compared completely, the metric is absent instead of 0.", "cluster"),
 		"member_drift_complete": newGauge(
 			"1 if the configuration drift check could run all its comparisons on every member. "+
 				"Absent unless the cluster sets drift.enabled.", "cluster",

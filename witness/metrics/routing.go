@@ -13,8 +13,8 @@ var routingMetrics = map[string]metric{
 		"router", "address"),
 	"bgp_session_announced_routes": newGauge("Number of routes that this witness has sent to the router.",
 		"router", "address"),
-	"bgp_route_current": newGauge("1 if this witness announces its latest route for the service address to at least "+
-		"one router.", "address", "cluster"),
+	"bgp_route_current": newGauge("1 if this witness announces an up-to-date BGP route for the service address to at "+
+		"least one router.", "address", "cluster"),
 	"dns_anycast_member": newGauge("1 if this witness serves DNS queries at the anycast address.", "address"),
 	"service_address_check": newGauge("Result of this witness's last check of the service address. "+
 		"The value is 1 for the current result. The 'result' label is passed, not-verified, failed or unknown.",

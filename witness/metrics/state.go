@@ -19,12 +19,12 @@ var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
 		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
 	),
-	"witness_healthy": newGauge("1 if the witness named in the label responds to this witness and stores the Raft "+
-		"log. If the value is 0, the cause label gives the reason.", "witness", "cause"),
+	"witness_healthy": newGauge("1 if the witness named in the label responds to the scraped witness and can store "+
+		"the Raft log. If the value is 0, the cause label gives the reason.", "witness", "cause"),
 	"cluster_health": newGauge("Health status of the cluster. The values are 0 protected, 1 partial, 2 unfenced, 3 "+
 		"unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
 	"cluster_quota_used_ratio": newGauge(
-		"Highest usage of any of the cluster's etcd key quotas, from 0 to 1.", "cluster",
+		"Usage of the cluster's fullest quota in the etcd store, from 0 to 1 (exhausted).", "cluster",
 	),
 	"cluster_epoch": newGauge("Epoch of the cluster. It increases by one with every promotion.",
 		"cluster"),
@@ -103,7 +103,8 @@ var stateMetrics = map[string]metric{
 		"cluster", "scenario", "evidence"),
 	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in bytes of WAL, by "+
 		"failure scenario. With asynchronous replication, the real loss can be higher. For clusters of kind 'lease', "+
-		"the unit depends on the service.", "cluster", "scenario", "replication"),
+		"the unit is that of the replication position that the members report, which may not be bytes.", "cluster",
+		"scenario", "replication"),
 	"cluster_residency_violations": newGauge("Number of members located where data residency rules do not allow them. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),
 	"cluster_evidence_lost": newGauge("1 if a settings change has disabled one of the cluster's protections against "+

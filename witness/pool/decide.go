@@ -82,7 +82,7 @@ func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 		return false, "its host is fenced"
 	}
 	if override := p.overrideOf(t.Name, v.Now); override != nil && override.State != entry.OverridePrimary {
-		return override.State == entry.OverrideUp, fmt.Sprintf("%s forced this state with an override (comment: %s)",
+		return override.State == entry.OverrideUp, fmt.Sprintf("%s has overridden the health check (comment: %s)",
 			override.By, override.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
@@ -150,7 +150,7 @@ func chooseTargets(v View, p *Pool, up []string) (chosen []string, reason string
 	}
 	if fallback := failOpenTargets(v, p, len(up)); len(fallback) > len(up) {
 		return fallback, fmt.Sprintf("DNS returns %s regardless of health checks. "+
-			"Too few targets are healthy (%d of %d, and min_up requires %d)",
+			"This is a fallback, because too few targets are healthy (%d of %d, and min_up requires %d)",
 			strings.Join(fallback, ", "), len(up), len(p.Targets), p.Spec.effectiveMinUp())
 	}
 	if len(up) == 0 {
@@ -190,8 +190,8 @@ func describeEmptyResponse(p *Pool) string {
 
 var routingDescriptions = map[string]string{
 	RoutingAll:      "to all clients",
-	RoutingWeighted: "by weight (each client network gets one target)",
-	RoutingNetwork:  "according to the client's network",
+	RoutingWeighted: "by weight (each client subnet gets one target)",
+	RoutingNetwork:  "that are selected for each client's subnet",
 }
 
 // choosePriority returns the priority whose targets DNS should return for an ordered pool, and a

@@ -109,7 +109,7 @@ func TestPoolValidationErrors(t *testing.T) {
 		p.DNSPolicy = host.DNSPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
 		p.Targets = []pool.TargetSpec{{Name: "a", DNSRecords: map[string]string{"CNAME": "a.cdn.test."}}}
 	})
-	memlog.ExpectOneValidationError(t, cfg, "cannot fall back to fixed addresses")
+	memlog.ExpectOneValidationError(t, cfg, "cannot use `dns_policy.fixed`")
 	memlog.ExpectOneValidationError(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }),
 		"is 4, but the pool has only 3 targets")
 	cfg = scenario.PoolConfig(nil)

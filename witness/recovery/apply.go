@@ -196,7 +196,7 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 				"because the primary of %s changed in the meantime. Check the cluster and try again", target.Cluster)
 		case other.blocksOtherExecutions():
 			return entry.Refusedf("execution.busy",
-				"execution %d is already running for %s. Wait for it to finish, or run "+
+				"execution %d is already running for cluster %s. Wait for it to finish, or run "+
 					"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, target.Cluster)
 		}
 	}
@@ -213,8 +213,8 @@ func (tx Tx) editOpenStep(id uint64, step string, states ...string) (*Execution,
 			id, textutil.TruncateName(step))
 	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"step %q of execution %d was not changed. Either the execution has ended, or the step's state (%s) does "+
-				"not allow the change",
+			"step %q of execution %d cannot be started, approved or completed now. Either the execution has ended, "+
+				"or the step's state (%s) does not allow it",
 			step, id, e.Step(step).State)
 	default:
 		e = e.clone()

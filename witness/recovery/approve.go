@@ -160,7 +160,7 @@ func (b *State) checkApprover(execution *Execution, step *Step, cmd SubmitApprov
 	case !isListedApprover(notified, cmp.Or(approval.Who.Principal, approval.Who.By), cmd.Roles):
 		sender := textutil.TruncateName(approval.Who.String())
 		return entry.Refusedf("approval.approver",
-			"approval step %s can currently be approved only by %s, and not by %s",
+			"approval step %q can currently be approved only by %s, and not by %s",
 			step.ID, textutil.JoinFirst(notified, 10), sender)
 	}
 	return nil
@@ -224,7 +224,7 @@ func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []hea
 	}
 	return []health.Finding{
 		execution.ApplyOverride(newRefusal("approval.no-approver",
-			"step %s cannot be approved, because there are too few approvers. The step needs %s from %s. "+
+			"step %q cannot be approved, because there are too few approvers. The step needs %s from %s. "+
 				"The affected clusters (%s) have %s%s. See `witnessctl access list`",
 			step.ID, textutil.FormatCount(required, "approval"), listed,
 			textutil.JoinFirst(b.ClustersAffectedBy(execution), 5), textutil.FormatCount(len(users),

@@ -147,8 +147,8 @@ func (v View) resolveTargets(execution *Execution, request StartRequest) (PlanSp
 		}
 		execution.Target(name).To = v.chooseTarget(execution, c, "")
 		if target.Destination != "" && len(MembersAt(state.config, c.Spec, target.Destination)) == 0 {
-			problems = append(problems, fmt.Sprintf("target %q is neither a member of %s nor the site of one of its "+
-				"members. Choose one of these members or their sites: %s",
+			problems = append(problems, fmt.Sprintf("target %q is neither a member of cluster %s nor the site "+
+				"of one of its members. Choose one of these members or their sites: %s",
 				target.Destination, name, state.describeMembers(c.Spec)))
 		}
 	}
@@ -302,7 +302,7 @@ func (v View) checkStartPreconditions(execution *Execution) (out []health.Findin
 	for _, clusterTarget := range execution.Targets {
 		if other := state.OpenExecutionFor(clusterTarget.Cluster); other.blocksOtherExecutions() {
 			out = append(out, newRefusal("execution.busy",
-				"execution %d of plan %s is already running for %s. Wait for it to finish, or run "+
+				"execution %d of plan %s is already running for cluster %s. Wait for it to finish, or run "+
 					"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, other.Plan, clusterTarget.Cluster))
 		}
 	}

@@ -295,10 +295,10 @@ func (v View) StepProgress(execution *Execution, step *Step) (o Outcome, over bo
 			len(step.Approvals), max(step.RequiredApprovals, 1), execution.ID)
 		// PreparedChange is set for as long as the cluster's DNS names have their low TTL.
 	case step.hasAction(StepDNS, DNSLowerTTL) && c.PreparedChange == nil:
-		return Outcome{Text: "the DNS TTL of " + c.Name + " was reset to its normal value too early. Cached " +
-			"responses had not expired yet. Run the plan again"}, true
+		return Outcome{Text: "the DNS TTL of " + c.Name + " was reset to its normal value too early. " +
+			"Clients may still have DNS responses cached with the long TTL. Run the plan again"}, true
 	case v.ChecksSecondaries(step):
-		return stepWaiting("the DNS TTL is lowered. Waiting for the DNS secondaries to serve the new TTL. "+
+		return stepWaiting("waiting for the secondary DNS servers to serve the lowered TTL. "+
 			"After that, the step will wait %s for cached responses to expire", time.Duration(step.Duration))
 	case step.Duration > 0:
 		return v.durationProgress(step)

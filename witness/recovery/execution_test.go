@@ -85,7 +85,10 @@ func TestFailures(t *testing.T) {
 			`endpoint: pool, action: end}]}]`
 	}
 	for _, c := range []struct{ onFailure, fails, state, holders, way string }{
-		{"stop", "call", recovery.Stopped, "ns", "db now runs on s. To fail back, run `witnessctl execution failback"},
+		{
+			"stop", "call", recovery.Stopped, "ns",
+			"cluster db now runs on s. To fail back, run `witnessctl execution failback",
+		},
 		{"continue", "call", recovery.Completed, "ns", "the remaining steps"},
 		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s "},
 		{"stop", "hold", recovery.Stopped, "nn", "when the cause is resolved"},

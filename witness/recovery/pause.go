@@ -95,8 +95,8 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 			execution.ID, before.By, before.Reason)
 	case execution.Mode == ModeAfterFailover:
 		tx.Err = entry.Refusedf("pause.needed",
-			"cannot pause execution %d, because it runs the urgent steps after a change of primary. These steps "+
-				"redirect clients and protect the data. %s",
+			"cannot pause execution %d, because the primary has already changed. The remaining steps are urgent, "+
+				"as they redirect clients and protect the data. %s",
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",

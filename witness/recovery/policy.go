@@ -132,7 +132,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"a direct switchover request for %s would bypass rule %s. Use `witnessctl switchover %s`, which "+
+					"this API request cannot switch over cluster %s, because it would bypass rule %s. "+
+						"Use `witnessctl switchover %s`, which "+
 						"checks the rule", c.Name, rule.Name, name))
 			}
 		}

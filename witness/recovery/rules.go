@@ -36,7 +36,7 @@ func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding)
 				reason = ". Reason for the freeze: " + freeze.Reason
 			}
 			out = append(out, newRefusal("freeze."+freeze.Name,
-				"change freeze %s blocks planned changes to %s %s. The time window of the freeze is %s%s",
+				"change freeze %s blocks planned changes to cluster %s %s. The time window of the freeze is %s%s",
 				freeze.Name, name, until, text, reason))
 			break
 		}

@@ -293,7 +293,7 @@ func (v View) checkPrimaryChange(
 	switch {
 	case target == "":
 		return []health.Finding{
-			newRefusal("plan.target", "%s has no member that matches the target %q",
+			newRefusal("plan.target", "cluster %s has no member that matches the target %q",
 				c.Name, execution.destinationOf(c.Name, step.To)),
 		}
 	case target == v.State.knownPrimary(execution, c):
@@ -301,7 +301,7 @@ func (v View) checkPrimaryChange(
 	case !c.Traits().SinglePrimary && execution.destinationOf(c.Name, step.To) == "":
 		return []health.Finding{
 			newRefusal("plan.target",
-				"a target is required for %s, because only Pacemaker knows where its resources run. "+
+				"a target is required for cluster %s, because only Pacemaker knows where its resources run. "+
 					"Name the target node or site with `--to`", c.Name),
 		}
 	}
@@ -332,7 +332,7 @@ func (v View) checkPrimaryChange(
 	out = append(out, v.checkTargetEligible(execution, c, target)...)
 	if host, isUnambiguous := v.hostToFence(execution, c, step, target); step.Kind == StepFailover && !isUnambiguous {
 		out = append(out, newRefusal("plan.failover",
-			"cannot fail over %s in one step, because several nodes would have to be powered off. "+
+			"cannot fail over cluster %s in one step, because several nodes would have to be powered off. "+
 				"Write a plan with a fence step for each node", c.Name))
 	} else if step.Kind == StepFailover && host != "" {
 		out = append(out, v.previewRefusals(execution.fenceRequest(step, host))...)

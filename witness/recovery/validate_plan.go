@@ -188,8 +188,8 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster, because it uses the check `agent`. "+
-				"With that check, the step must not set `endpoint`")
+			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting, because it uses the "+
+				"check `agent`")
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)
@@ -248,7 +248,8 @@ func (c checker) checkVerifyStep(path string, s *StepSpec, spec *cluster.Cluster
 	}
 	needsPostgres := slices.ContainsFunc(s.Checks, func(check string) bool { return check != CheckLoss })
 	if needsPostgres && len(clients) > 0 && clients[0].Driver != DriverPostgres {
-		c.addRequirement(path, s, "a postgres endpoint. Other endpoints support only the check `loss`")
+		c.addRequirement(path, s, "a postgres endpoint, because it lists checks other than `loss`. "+
+			"Remove those checks, or use a postgres endpoint")
 	}
 }
 

@@ -184,8 +184,8 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		})
 		return
 	}
-	tx.Err = entry.Errorf(entry.CodeConflict, "version %d of the encryption key for secrets does not exist. "+
-		"That version cannot be sent to witness %s",
+	tx.Err = entry.Errorf(entry.CodeConflict, "version %d of the encryption key for secrets does not exist, "+
+		"so it was not sent to witness %s",
 		c.Version, c.Node)
 }
 

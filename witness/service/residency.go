@@ -165,7 +165,7 @@ func (c *residencyValidator) checkPrimaryIsAllowedAsReplica(index int) {
 	for i, name := range s.Residency.Primary {
 		if !slices.Contains(s.Residency.Replicas, name) {
 			c.Add(fmt.Sprintf("services[%d].residency.primary[%d]", index, i),
-				"service %q allows primaries in the jurisdiction %s. However, it does not allow replicas there. "+
+				"service %q allows primaries but no replicas in the jurisdiction %s. "+
 					"A primary becomes a replica after a switchover, so add %[2]s to `replicas`", s.Name, name)
 		}
 	}

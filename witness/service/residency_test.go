@@ -60,7 +60,7 @@ services: [{name: s, depends_on: [cluster:billing], residency: {primary: [FR]}}]
 services:
   - {name: s, depends_on: [cluster:orders], residency: {primary: [IE]}}
   - {name: t, depends_on: [cluster:billing], residency: {primary: [DE]}}`,
-		"allows primaries in the jurisdiction FR. However, it does not allow replicas": `
+		"allows primaries but no replicas in the jurisdiction FR": `
 services: [{name: s, depends_on: [cluster:billing], residency: {primary: [IE, FR], replicas: [IE, DE]}}]`,
 		"cannot prevent Pacemaker": ownCluster + `
 clusters: [{name: x, kind: corosync, members: [{name: a, host: x1, node_id: 1}, {name: b, host: x2, node_id: 2}]}]`,

@@ -65,7 +65,8 @@ func Combine(hosts []host.Host, reports map[string]Report, interval time.Duratio
 		other := findReport(recent, func(r Report) bool { return hasLayout(r) && r.Layout.ID != source.Layout.ID })
 		if other != nil {
 			status.State = api.StorageUnknown
-			status.Text = "the agents on " + source.Host + " and " + other.Host + " check different storage systems"
+			status.Text = "the agents on " + source.Host + " and " + other.Host + " report on different storage " +
+				"systems, but must all check the same one"
 			return status
 		}
 	}

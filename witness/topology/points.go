@@ -215,7 +215,8 @@ func (sc *scene) completePoint(p *SinglePoint, hosts []string) {
 			textutil.JoinFirst(p.Clusters, 5), component{p.Kind, p.Name})
 		p.Clusters = sc.reachableClusters(p.Clusters, sc.dependents)
 		if len(p.Clusters) > own {
-			p.Text += ", which also affects " + textutil.JoinFirst(p.Clusters[own:], 5)
+			p.Text += ". The outage would also affect these dependent clusters: " +
+				textutil.JoinFirst(p.Clusters[own:], 5)
 		}
 		if p.Kind == "host" || p.Kind == "site" {
 			p.Text += ". Add a member elsewhere"

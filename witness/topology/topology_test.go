@@ -104,7 +104,8 @@ func TestPicture(t *testing.T) {
 		"decisions uplink isp-1[]; service site north[queue shop]; service feed north-b[queue shop]; "+
 			"fencing site north[orders queue]; fencing site south[orders]; fencing device bmc3[queue]")
 	must.Equal(t, m.SinglePoints[2].Text, "all members of queue depend on feed north-b. "+
-		"If that component fails, no member is left to take over, which also affects shop. "+
+		"If that component fails, no member is left to take over. "+
+		"The outage would also affect these dependent clusters: shop. "+
 		"Move one member to another feed")
 	if *update {
 		must.WriteFile(t, "../../docs/images/map.svg", svg)

@@ -149,8 +149,8 @@ func writeAccess(w io.Writer, body *api.AccessBody) {
 	t.write(w)
 	fmt.Fprintf(w, "%s available\n", formatCount(body.BreakGlassCodes, "break-glass code"))
 	if len(body.UnenforcedClusters) > 0 {
-		writeLinesf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
-			"Give these clients credentials, and then run `witnessctl access enforce CLUSTER`.\n",
+		writeLinesf(w, "Access control is not enforced for the clients of these clusters: %s. They can connect "+
+			"without credentials. Give these clients credentials, and then run `witnessctl access enforce CLUSTER`.\n",
 			strings.Join(body.UnenforcedClusters, ", "))
 	}
 }

@@ -148,7 +148,7 @@ func reviewPrincipal(principal *api.PrincipalView, now time.Time, unused, expiri
 			row.Notes = append(row.Notes, "has unrestricted admin access")
 		}
 		if name, ofCluster := access.Grant(g).RoleCluster(); ofCluster && g.Member == "" {
-			row.Notes = append(row.Notes, "can act as any member of "+name+" (limit it with --member)")
+			row.Notes = append(row.Notes, "can act as any member of cluster "+name+" (limit it with --member)")
 		}
 	}
 	if principal.Kind == access.KindServiceAccount && principal.Owner == "" {
@@ -282,13 +282,13 @@ func (a *app) reviewLocalCredentials(ctx context.Context) ([]reviewRow, error) {
 	var out []reviewRow
 	for _, r := range all {
 		out = append(out, newNonPrincipalRow(r.Name, r.Kind, r.Grants, "-",
-			"defined in the local files of "+strings.Join(definedOn[r], ", ")))
+			"defined in the local configuration files of "+strings.Join(definedOn[r], ", ")))
 	}
 	for _, f := range body.Findings {
 		if f.ID == drift.IDUnreachable {
 			out = append(out, newNonPrincipalRow("(unknown)", "-", "-", "-",
-				strings.Join(f.Witnesses, ", ")+" is unreachable, so the keys and users in its local files are "+
-					"missing from this review"))
+				"this review lacks the keys and users in the local files of unreachable witnesses: "+
+					strings.Join(f.Witnesses, ", ")))
 		}
 	}
 	return out, err

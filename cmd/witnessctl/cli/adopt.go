@@ -199,7 +199,7 @@ func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 			return slices.Contains(current.Config.Hosts[i].Addresses, ip)
 		}):
 			errs = append(errs, fmt.Errorf("a different host named %s is already configured, with the addresses %v. "+
-				"Host names must be unique", h.Name, current.Config.Hosts[i].Addresses))
+				"Host names must be unique across all clusters", h.Name, current.Config.Hosts[i].Addresses))
 		default:
 			merged := current.Config.Hosts[i]
 			merged.Site = cmp.Or(h.Site, merged.Site)

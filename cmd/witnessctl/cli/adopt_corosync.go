@@ -115,7 +115,7 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 
 // writeNextSteps prints what the operator must do on the nodes to complete the adoption.
 func (o *corosyncAdoptionReport) writeNextSteps(w io.Writer) {
-	fmt.Fprintf(w, "%s is configured on the witnesses.\nRun %s as root on every node, in any order:\n\n",
+	fmt.Fprintf(w, "Cluster %s is configured on the witnesses.\nRun %s as root on every node, in any order:\n\n",
 		o.Cluster, o.Script)
 	for _, n := range o.Nodes {
 		fmt.Fprintf(w, "  ssh root@%s sh < %s\n", n, o.Script)

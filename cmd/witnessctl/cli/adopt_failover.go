@@ -130,7 +130,7 @@ func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 	}
 	if spec.FastFailover == cluster.FastFailoverOff || spec.FastFailover == cluster.FastFailoverObserve {
 		found.Notes = append(found.Notes,
-			fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`. "+
+			fmt.Sprintf("cluster %s keeps its existing setting `fast_failover: %s`. "+
 				"A failover therefore waits for Patroni's leader key to expire. "+
 				"For a faster failover, set `fast_failover: on` with `witnessctl apply`",
 				spec.Name, spec.FastFailover))

@@ -180,8 +180,8 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 	}
 	if problems := p.report.countProblems(); problems > 0 {
 		p.report.Result = pairRefused
-		refusal := fmt.Errorf("%s cannot be adopted yet, and nothing was changed. Fix the %s above, and run the "+
-			"command again", o.pair.name, formatCount(problems, "problem"))
+		refusal := fmt.Errorf("cluster %s cannot be adopted yet, and nothing was changed. Fix the %s above, and run "+
+			"the command again", o.pair.name, formatCount(problems, "problem"))
 		return errors.Join(a.print(p.report, p.report.writePlan), &exitError{ExitRefused, refusal})
 	}
 	if o.dryRun {
@@ -306,10 +306,9 @@ func (p *pairAdoption) keepSentinelName() {
 	}
 	for _, other := range p.before.Clusters {
 		if other.SentinelName == name && other.Name != spec.Name {
-			p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
-				"The cluster %s already has the master name %s, so clients that use this name would reach the wrong "+
-				"servers. Choose another master name, set it as the `sentinel_name` of %s, "+
-				"and configure the clients to use it.",
+			p.report.Warnf("Sentinel clients will not find this pair on the witnesses. The cluster %s already has "+
+				"the master name %s, so clients that use this name would reach the wrong servers. Choose another "+
+				"master name, set it as the `sentinel_name` of cluster %s, and configure the clients to use it.",
 				other.Name, name, spec.Name)
 			return
 		}

@@ -35,7 +35,8 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 	}
 	p.report.Error = cause.Error()
 	p.report.Result = pairRolledBack
-	outcome := fmt.Errorf("%s was not adopted, and the changes were rolled back. The cause is above", p.report.Cluster)
+	outcome := fmt.Errorf("cluster %s was not adopted, and the changes were rolled back. The cause is above",
+		p.report.Cluster)
 	if err := p.rollBack(ctx); err != nil {
 		p.report.Result = pairRollbackFailed
 		outcome = p.incompleteRollbackError(err)
@@ -115,8 +116,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 			return h.isPrepared && h.report.Name == m.Name
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
-			return fmt.Errorf("cannot roll back %s, because the cluster is in use on %s. Nothing was changed. Use "+
-				"--rollback only to undo an unfinished adoption",
+			return fmt.Errorf("cannot roll back the adoption of %s, because the cluster is in use on %s. Nothing was "+
+				"changed. Use --rollback only to undo an unfinished adoption",
 				name, m.Name)
 		}
 	}
@@ -194,7 +195,7 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 	if spec == nil {
 		return nil
 	}
-	p.app.printProgress("Removing %s from the witnesses.", name)
+	p.app.printProgress("Removing cluster %s from the witnesses.", name)
 	access, err := p.app.fetchAccess(ctx)
 	if err != nil {
 		return err

@@ -25,7 +25,7 @@ const pairPollInterval = 250 * time.Millisecond
 // Everything that can be checked without an agent is checked before the primary's agent starts,
 // because from then on the primary depends on the witnesses.
 func (p *pairAdoption) executePlan(ctx context.Context) error {
-	p.app.printProgress("Configuring %s on the witnesses.", p.report.Cluster)
+	p.app.printProgress("Configuring cluster %s on the witnesses.", p.report.Cluster)
 	if _, err := p.app.registerCluster(ctx, p.found, p.options.bmcs, false); err != nil {
 		return err
 	}
@@ -192,8 +192,8 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	case !isSteady(view.Health):
 		return fmt.Errorf("%s (health status %q)", view.Health.Reason, view.Health.Status)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
-		return fmt.Errorf("%s does not replicate synchronously "+
-			"yet. Synchronous replication was requested", primary)
+		return fmt.Errorf("%s does not replicate synchronously yet. The adoption requires this, because the "+
+			"replication mode is `sync`", primary)
 	}
 	p.report.Health = &view.Health
 	return nil

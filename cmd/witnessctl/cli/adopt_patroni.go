@@ -107,16 +107,16 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, err
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
-		return nil, errors.New("nothing was changed, because the cluster could not fail over automatically. With " +
-			"--fencing self, the witnesses cannot power off a failed primary, so they need another way to prevent " +
-			"split-brain. Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
+		return nil, errors.New("nothing was changed, because the cluster would not be able to fail over " +
+			"automatically. With --fencing self, the witnesses cannot power off a failed primary, so they need " +
+			"another way to prevent split-brain. Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
-		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use BMCs. To use --bmc, also "+
-			"pass `--fencing required`", spec.Name)
+		return nil, fmt.Errorf("cluster %s is configured with `fencing: self`, which does not use BMCs. To use "+
+			"--bmc, also pass `--fencing required`", spec.Name)
 	}
 	if spec.Fencing == cluster.FencingSelf && o.vm.platformFile != "" {
-		return nil, fmt.Errorf("%s is configured with `fencing: self`, which does not use fence devices. "+
+		return nil, fmt.Errorf("cluster %s is configured with `fencing: self`, which does not use fence devices. "+
 			"To use --vm-platform, also pass `--fencing required`", spec.Name)
 	}
 	keepFenceDevices(found, current.Config.Hosts, o.bmcs)
@@ -130,7 +130,7 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	hosts := found.Config.Hosts
 	if hosts[0].Site != "" && !slices.ContainsFunc(hosts, func(h host.Host) bool { return h.Site != hosts[0].Site }) {
 		found.Notes = append(found.Notes,
-			fmt.Sprintf("%s cannot survive the loss of site %s, because all its hosts are there",
+			fmt.Sprintf("cluster %s cannot survive the loss of site %s, because all its hosts are there",
 				spec.Name, hosts[0].Site))
 	}
 	if configured == nil {
@@ -183,7 +183,7 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 // writeNextSteps prints the steps with which the operator moves Patroni to the witnesses.
 func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintf(w,
-		"%s is configured on the witnesses.\nThe database hosts are unchanged until you run the script %s.\n",
+		"Cluster %s is configured on the witnesses.\nThe database hosts are unchanged until you run the script %s.\n",
 		o.Cluster, o.Script)
 	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
 		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])

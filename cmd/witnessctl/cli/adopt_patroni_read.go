@@ -196,7 +196,8 @@ func lookupHost(ctx context.Context, name string) ([]string, error) {
 		}
 	}
 	if len(addresses) == 0 {
-		return nil, fmt.Errorf("the name resolves only to local addresses, which the witnesses cannot reach: %v", ips)
+		return nil, fmt.Errorf("the host name resolves only to local addresses, which the witnesses cannot reach: %v",
+			ips)
 	}
 	slices.Sort(addresses)
 	return slices.Compact(addresses), nil

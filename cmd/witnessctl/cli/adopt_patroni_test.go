@@ -110,7 +110,7 @@ func TestAdoptPatroniWithoutBMCs(t *testing.T) {
 	writeShop(t, "", "")
 	for flags, want := range map[string]string{
 		"--site-failover sync":                           "If the hosts have no BMC, use --fencing self",
-		"--site-failover manual --fencing self":          "could not fail over automatically",
+		"--site-failover manual --fencing self":          "would not be able to fail over automatically",
 		"--site-failover sync --fencing self" + shopBMCs: "Remove --bmc or --fencing",
 		"--site-failover always":                         "Use sync, watchdog",
 	} {

@@ -66,7 +66,7 @@ func (a *app) promptSites(found *adopt.Cluster, witnesses []adminapi.WitnessInfo
 	}
 	offer := ""
 	if len(known) > 0 {
-		offer = "; the witnesses are at " + strings.Join(known, ", ")
+		offer = "; sites of the witnesses: " + strings.Join(known, ", ")
 	}
 	for _, h := range found.Config.Hosts {
 		if h.Site != "" {

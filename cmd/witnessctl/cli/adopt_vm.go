@@ -154,7 +154,7 @@ func (a *app) selectVMHosts(ctx context.Context, found *adopt.Cluster, o *adoptO
 		case o.bmcs[h.Name] != "":
 		case hasDevices && selector == "":
 			h.Fence = configured.Fence
-			a.printProgress("%s keeps the fence devices that it already has.", h.Name)
+			a.printProgress("Host %s keeps the fence devices that it already has.", h.Name)
 		default:
 			hosts = append(hosts, vmHost{name: h.Name, addresses: h.Addresses, selector: selector})
 		}

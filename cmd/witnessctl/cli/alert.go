@@ -154,7 +154,7 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	writeAlertHistory(w, al)
 	for _, d := range al.Deliveries {
 		if d.LastDelivered < d.LastDue {
-			writeLinesf(w, "The latest notification has not been delivered to %s yet. "+
+			writeLinesf(w, "The latest notification has not been delivered to receiver %s yet. "+
 				"Test the receiver with `witnessctl alert test %[1]s`.\n", d.Receiver)
 		}
 	}
@@ -189,7 +189,8 @@ func writeAlertHistory(w io.Writer, al *api.Alert) {
 		if d.LastDeliveredAt.After(d.FirstDeliveredAt) {
 			lines = append(lines, line{
 				d.LastDeliveredAt,
-				fmt.Sprintf("%s accepted notification %d from witness %s", d.Receiver, d.LastDelivered, d.Via),
+				fmt.Sprintf("receiver %s accepted notification number %d from witness %s",
+					d.Receiver, d.LastDelivered, d.Via),
 			})
 		}
 	}

@@ -57,6 +57,6 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 	if err := a.print(tests, func(w io.Writer) { t.write(w) }); err != nil || len(failed) == 0 {
 		return err
 	}
-	return fmt.Errorf("at least one witness cannot deliver notifications to %s. "+
+	return fmt.Errorf("at least one witness cannot deliver notifications to receiver %s. "+
 		"Check the receiver's settings and the network path", strings.Join(slices.Compact(failed), ", "))
 }

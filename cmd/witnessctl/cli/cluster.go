@@ -180,7 +180,9 @@ func writeClusterList(w io.Writer, list *adminapi.ClusterList) {
 // writeClusters prints a table with one row for each cluster. The last column has the predicted
 // outcome of a failover in three failure scenarios.
 func writeClusters(w io.Writer, clusters []adminapi.ClusterView) {
-	t := &table{head: []string{"Cluster", "Primary", "Epoch", "Health", "Members", "Host / BMC / site failure"}}
+	t := &table{head: []string{
+		"Cluster", "Primary", "Epoch", "Health", "Members", "Failover if host / host+BMC / site fails",
+	}}
 	for i := range clusters {
 		c := &clusters[i]
 		members := mapSlice(c.Members, func(m api.MemberView) string { return summarizeMember(c, m) })
@@ -244,7 +246,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	writeClusterDNS(w, body)
 	writeClusterRouting(w, body)
 	if r := c.LastRelease; r != nil {
-		fmt.Fprintf(w, "old primary %s, which was the primary in epoch %d (when that epoch ended: %s)\n",
+		fmt.Fprintf(w, "old primary %s (epoch %d). How its time as primary ended: %s\n",
 			r.Member, r.Epoch, r.Text)
 	}
 	if c.Transition != nil {
@@ -431,10 +433,10 @@ func (a *app) prepareDNS(c *cobra.Command) action {
 			Reason:   a.reason,
 			Duration: formatOptionalDuration(*duration),
 		}
-		text := "the DNS TTL of %s is lowered for a planned change"
+		text := "the DNS TTL of cluster %s is lowered for a planned change"
 		if undo {
 			override.State = entry.OverrideClear
-			text = "the DNS TTL of %s is no longer lowered"
+			text = "the DNS TTL of cluster %s is no longer lowered"
 		}
 		request := postCall(apiPath("clusters", args[0], "prepare"), override).asRepeatable()
 		return sendAndPrint(ctx, a, request, func(w io.Writer, done *api.OverrideResponse) {

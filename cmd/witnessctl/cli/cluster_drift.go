@@ -61,7 +61,7 @@ func writeDriftList(w io.Writer, body *api.ClusterDriftList) {
 		fmt.Fprintln(w, "No clusters are configured.")
 		return
 	}
-	t := &table{head: []string{"Cluster", "Status", "Differences", "Expected", "Not compared"}}
+	t := &table{head: []string{"Cluster", "Status", "Unexpected differences", "Expected", "Not compared"}}
 	for _, c := range body.Clusters {
 		if len(c.Sources) == 0 { // A count of 0 would look like the result of a comparison.
 			t.add(c.Cluster, c.Status, "-", "-", "all")
@@ -77,16 +77,17 @@ func writeClusterDrift(w io.Writer, body *api.ClusterDriftBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	switch body.Status {
 	case api.DriftDisabled:
-		fmt.Fprintf(w, "Configuration drift detection is off for %s. To turn it on, see docs/guides/drift.md.\n",
+		fmt.Fprintf(w, "Configuration drift detection is off for cluster %s. To turn it on, see "+
+			"docs/guides/drift.md.\n",
 			body.Cluster)
 		return
 	case api.DriftFound:
-		fmt.Fprintf(w, "The members of %s have %s.\n", body.Cluster,
+		fmt.Fprintf(w, "The members of cluster %s have %s.\n", body.Cluster,
 			formatCount(len(body.Differences), "unexpected difference"))
 	case api.DriftNone:
-		fmt.Fprintf(w, "The members of %s have no unexpected differences.\n", body.Cluster)
+		fmt.Fprintf(w, "The members of cluster %s have no unexpected differences.\n", body.Cluster)
 	default:
-		fmt.Fprintf(w, "It is unknown whether the members of %s have the same configuration.\n", body.Cluster)
+		fmt.Fprintf(w, "It is unknown whether the members of cluster %s have the same configuration.\n", body.Cluster)
 	}
 	if len(body.Differences) > 0 {
 		t := &table{head: []string{"Item", "Member", "Value"}}
@@ -165,7 +166,7 @@ func writeLogicalSlots(w io.Writer, body *api.LogicalSlotsBody) {
 		switch slot.Survives {
 		case api.SlotIsLost:
 			writeMessage(w, "warning  ",
-				fmt.Sprintf("%s would be lost in a failover. Cause: %s. %s", slot.Name, slot.Reason, slot.Remedy))
+				fmt.Sprintf("Slot %s would be lost in a failover. Cause: %s. %s", slot.Name, slot.Reason, slot.Remedy))
 		case api.SlotUnknown:
 			writeMessage(w, "unknown  ", slot.Name+": "+slot.Reason)
 		}

@@ -194,7 +194,7 @@ func findTransition(h *api.ClusterHistory, selector string) (*api.Transition, er
 func writeHistory(w io.Writer, history *api.ClusterHistory) {
 	writeReadOnlyNote(w, &history.Meta)
 	if r := history.Removed; r != nil {
-		writeLinesf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n",
+		writeLinesf(w, "cluster %[1]s was removed from the configuration by %[4]s on %[2]s. Its last epoch was %[3]d\n",
 			history.Cluster, formatTime(r.Time), r.Epoch, orDash(r.By))
 	}
 	if len(history.Transitions) == 0 {

@@ -243,8 +243,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			c.Name, c.Policy.Fencing)
 	case !canFence && slices.ContainsFunc(paths, func(p api.FencePathView) bool { return p.Status == "storage" }):
 		return switchover, failoverRefusal("cannot fail over %s with this command, because no device can power off "+
-			"%s. A failover blocks the host's access to Ceph (storage fencing) only after the primary has lost "+
-			"its lease", c.Name, c.PrimaryHost)
+			"%s. Quorate can only block the host's access to Ceph (storage fencing), and does so automatically if "+
+			"the primary loses its lease", c.Name, c.PrimaryHost)
 	case !canFence:
 		check := api.Remedy{
 			Text:    "to see the fence devices and their errors:",
@@ -430,7 +430,7 @@ func (f *failoverRun) confirmAndRecheck(
 	}
 	answer, err := f.app.promptLine("Type the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != before.Name {
-		return errors.New("the failover was not confirmed, so nothing was changed")
+		return errors.New("you did not confirm the failover, so nothing was changed")
 	}
 	view, err := f.fetchOverview(ctx)
 	if err != nil {
@@ -502,7 +502,7 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
 	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:
-		return true, fmt.Errorf("%s did not fail over. %s is still the primary", c.Name, c.Primary)
+		return true, fmt.Errorf("cluster %s did not fail over. %s is still the primary", c.Name, c.Primary)
 	case c.Primary == r.PreviousPrimary:
 		return true, fmt.Errorf("%s did not fail over to a replica. The old primary %s lost the primary role, but "+
 			"then became the primary again", c.Name, c.Primary)

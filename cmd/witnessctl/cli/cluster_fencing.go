@@ -145,14 +145,14 @@ func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	if yes {
 		return nil
 	}
-	impact := fmt.Sprintf("this test powers off %s, one host at a time, and interrupts writes to %s",
+	impact := fmt.Sprintf("this test powers off %s, one host at a time, and interrupts writes to cluster %s",
 		strings.Join(report.pendingHosts(), ", "), report.Cluster)
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
 	}
 	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != report.Cluster {
-		return errors.New("the fencing test was not confirmed, so nothing was changed")
+		return errors.New("you did not confirm the fencing test, so nothing was changed")
 	}
 	return nil
 }
@@ -172,8 +172,9 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("cannot test %s automatically. Only Pacemaker can move resources off a node. "+
-			"Test one node at a time. Put the node in standby, and then run `witnessctl fence reboot HOST`", t.cluster)
+		return nil, fmt.Errorf("cannot test the fencing of cluster %s automatically. Only Pacemaker can move "+
+			"resources off a node. Test one node at a time. Put the node in standby, and then run `witnessctl fence "+
+			"reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
 	var last []fencingHost
@@ -193,11 +194,11 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 	}
 	report.Hosts = append(report.Hosts, last...)
 	if len(report.Hosts) == 0 && view.Cluster.Policy.DataOnCeph != "" {
-		return nil, fmt.Errorf("cannot test %s automatically, because no device can power its hosts off. "+
-			"To test fencing through the Ceph blocklist, follow docs/guides/ceph-fencing.md", t.cluster)
+		return nil, fmt.Errorf("cannot test the fencing of cluster %s automatically. No device can power its hosts "+
+			"off. To test fencing through the Ceph blocklist, follow docs/guides/ceph-fencing.md", t.cluster)
 	}
 	if len(report.Hosts) == 0 {
-		return nil, fmt.Errorf("there is nothing to test, because no host of %s has a fence device", t.cluster)
+		return nil, fmt.Errorf("there is nothing to test, because no host of cluster %s has a fence device", t.cluster)
 	}
 	return report, nil
 }

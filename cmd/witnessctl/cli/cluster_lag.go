@@ -41,7 +41,7 @@ func writeLag(w io.Writer, body *api.LagBody) {
 	// width is the period of one bar in milliseconds. It is a multiple of the sampling step.
 	width := max(body.Step, 1) * 1000
 	width *= (to-from)/width/lagColumns + 1
-	t := &table{head: []string{"Member", "Lag", "Last", "Highest"}}
+	t := &table{head: []string{"Member", "Lag over time", "Latest", "Highest"}}
 	for _, s := range body.Series {
 		chart := make([]rune, (to-from)/width+1)
 		for i := range chart {

@@ -70,10 +70,10 @@ func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 			}
 			return a.print(&response, func(w io.Writer) {
 				if response.Maintenance {
-					writeLinesf(w, "%s is in maintenance mode. "+
-						"It does not fail over until you run `witnessctl cluster resume %[1]s`.\n", args[0])
+					writeLinesf(w, "Cluster %s is in maintenance mode. It does not fail over until you run "+
+						"`witnessctl cluster resume %[1]s`.\n", args[0])
 				} else {
-					writeLinesf(w, "%s is no longer in maintenance mode. "+
+					writeLinesf(w, "Cluster %s is no longer in maintenance mode. "+
 						"Check its health with `witnessctl cluster show %[1]s`.\n", args[0])
 				}
 			})
@@ -104,8 +104,12 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 			a.printProgress("waiting for the agents of %s to confirm the change of maintenance mode", names)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePollInterval) {
-			return fmt.Errorf("the maintenance mode of %s was changed. However, some agents have not confirmed the "+
-				"change. Check that witness-agent is running on %s, and repeat the command", change.Cluster, names)
+			mode := "off"
+			if change.Maintenance {
+				mode = "on"
+			}
+			return fmt.Errorf("maintenance mode is now %s for cluster %s, but some agents have not confirmed this. "+
+				"Check that witness-agent is running on %s, and repeat the command", mode, change.Cluster, names)
 		}
 	}
 }

@@ -191,8 +191,8 @@ func summarizeValidation(checked *adminapi.ConfigCheckResponse, online bool) str
 // summarizeReceiverTests says how many alert receivers have passed the connection test.
 func summarizeReceiverTests(results map[string]bool) string {
 	if len(results) == 0 {
-		return "No alert receiver was tested. " +
-			"The test covers only the receivers in these files, and requires the admin role."
+		return "No alert receiver was tested. Receivers are tested only if these files define them and you have the " +
+			"admin role."
 	}
 	passed := 0
 	for _, hasPassed := range results {

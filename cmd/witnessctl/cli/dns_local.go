@@ -73,7 +73,7 @@ func (a *app) nonPrimaryEndpoints(
 		m.Port = cmp.Or(m.Port, witness.Traits(&cluster.Cluster.Policy).DefaultPort)
 		at := slices.IndexFunc(fences.Hosts, func(h adminapi.HostView) bool { return h.Name == m.Host })
 		if m.Port == 0 || at < 0 {
-			return nil, fmt.Errorf("cannot check connections to member %s of %s. Its host or port is "+
+			return nil, fmt.Errorf("cannot check connections to member %s of cluster %s. Its host or port is "+
 				"unknown. Configure the member's host and port",
 				m.Name, answer.cluster)
 		}

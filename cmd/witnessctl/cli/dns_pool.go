@@ -35,7 +35,7 @@ func (a *app) showPools(ctx context.Context, args []string) error {
 // active overrides.
 func writePools(w io.Writer, body *api.PoolsBody) {
 	writeReadOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Pool", "Target", "Health", "Duration", "In DNS", "Checks by witness"}}
+	t := &table{head: []string{"Pool", "Target", "Health", "In this state for", "In DNS", "Checks by witness"}}
 	for _, p := range body.Pools {
 		for _, target := range p.Targets {
 			health := "up"
@@ -72,7 +72,7 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 			if !f.Expires.IsZero() {
 				until = "for another " + formatSeconds(f.Expires.Sub(body.Now).Seconds())
 			}
-			writeLinesf(w, "pool %s: the manual override \"%s\" applies %s. It was set by %s%s\n",
+			writeLinesf(w, "pool %s: the manual override \"%s\" stays in effect %s. It was set by %s%s\n",
 				p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, formatReasonSuffix(f.Reason))
 		}
 	}

@@ -128,8 +128,8 @@ func (a *app) fetchAuthoritativeAnswer(ctx context.Context, name string) (author
 	}
 	slices.Sort(answer.addrs)
 	if len(answer.addrs) == 0 {
-		return answer, fmt.Errorf("cannot run the test. The witnesses return no address for %s (%s). "+
-			"Check the name with `witnessctl dns trace`", name, trace.Rcode)
+		return answer, fmt.Errorf("cannot run the test. The witnesses return no address for %s (DNS response code "+
+			"%s). Check the name with `witnessctl dns trace`", name, trace.Rcode)
 	}
 	return answer, nil
 }

@@ -90,7 +90,7 @@ func writeAudit(w io.Writer, body *api.AuditBody) {
 	} else {
 		fmt.Fprintf(w, "witness %s has archived events %d to %d\n", body.Node, body.FirstSeq, body.ArchivedSeq)
 	}
-	t := &table{head: []string{"Witness", "Signed up to", "Signed at", "Key"}}
+	t := &table{head: []string{"Witness", "Last signed event", "Signed at", "Key"}}
 	for _, p := range body.Signers {
 		at := "-"
 		if !p.Time.IsZero() {
@@ -185,7 +185,7 @@ func (a *app) downloadToOutput(ctx context.Context, path string, query url.Value
 // log.
 func writeAuditKeys(w io.Writer, body *api.AuditKeysBody) {
 	writeReadOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Witness", "Key", "In use", "Ed25519"}}
+	t := &table{head: []string{"Witness", "Key", "In use", "Public key (Ed25519)"}}
 	for _, k := range body.Keys {
 		// Until is the Raft log index at which the key was retired, or 0 while it is in use.
 		t.add(k.Witness, k.ID, yesNo(k.Until == 0), k.Public)
@@ -274,9 +274,9 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		case !r.Trusted:
 			return &exitError{
 				ExitUnconfirmed,
-				errors.New("the file is consistent, but its origin is not verified. Without --keys, a forged file " +
-					"cannot be detected. Save the witnesses' public keys with `witnessctl audit keys -o json`, and " +
-					"pass them with --keys"),
+				errors.New("the file matches its signatures, but its origin is not verified. Without --keys, a " +
+					"forged file cannot be detected. Save the witnesses' public keys with `witnessctl audit keys -o " +
+					"json`, and pass them with --keys"),
 			}
 		}
 		return nil

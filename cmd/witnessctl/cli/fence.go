@@ -242,7 +242,7 @@ func writeFences(w io.Writer, body *adminapi.FencesBody) {
 	if len(body.Actions) == 0 {
 		return
 	}
-	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "By", "Duration", "Reason"}}
+	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "Executed by", "Duration", "Reason"}}
 	for _, act := range body.Actions {
 		duration := "-"
 		if !act.EndedAt.IsZero() {
@@ -355,7 +355,7 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 			// problem.
 			if !p.Ready && p.Detail != host.PathPassive {
 				unusable.add(p.Witness,
-					fmt.Sprintf("cannot use %s to fence %s: %s", p.Device, h.Name, orDash(p.Detail)))
+					fmt.Sprintf("cannot use device %s to fence %s: %s", p.Device, h.Name, orDash(p.Detail)))
 			}
 		}
 		unusable.write(w, "! %s %s\n")

@@ -330,7 +330,7 @@ func requestOutcomeError(body *adminapi.RequestStatusBody, timeout time.Duration
 		}
 		return &exitError{
 			code,
-			fmt.Errorf("the %s request for %s%s is still %s after %s. "+
+			fmt.Errorf("the `%s` request for %s%s is still %s after %s. "+
 				"This command stopped waiting, but the request was not canceled. "+
 				"Follow the request with `witnessctl events --follow`", r.Kind, r.Host, r.Cluster, r.Status, timeout),
 		}

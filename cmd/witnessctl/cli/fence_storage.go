@@ -36,14 +36,15 @@ func (a *app) confirmStorageRequest(op, hostName string) error {
 	impact := fmt.Sprintf("this command cuts the power of %s immediately. If the host cannot be powered off, the "+
 		"command blocks its access to Ceph instead", hostName)
 	if op == api.OpUnblock {
-		impact = fmt.Sprintf("if %s has not been rebooted, its old connections to Ceph can corrupt data", hostName)
+		impact = fmt.Sprintf("if %s has not been rebooted, its old connections to Ceph can corrupt data once you "+
+			"unblock it", hostName)
 	}
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
 	}
 	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the host to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != hostName {
-		return errors.New("the request was not confirmed, so nothing was changed")
+		return errors.New("you did not confirm the request, so nothing was changed")
 	}
 	return nil
 }

@@ -256,7 +256,7 @@ func writeDrillHistory(w io.Writer, body *api.DrillHistoryBody, limit int) {
 	t.write(w)
 	for _, text := range body.NotTested {
 		component, kinds, _ := strings.Cut(text, ": ")
-		fmt.Fprintf(w, "In %d, no drill of these kinds has passed for %s: %s\n", body.Year, component, kinds)
+		fmt.Fprintf(w, "In %d, %s has not passed these kinds of drill: %s\n", body.Year, component, kinds)
 	}
 }
 

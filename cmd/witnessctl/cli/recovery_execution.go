@@ -200,7 +200,8 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	for _, p := range e.Pauses {
 		offset := textutil.FormatAge(p.Started.Sub(e.Started))
 		duration := textutil.FormatAge(p.Ended.Sub(p.Started))
-		fmt.Fprintf(w, "Paused at +%s for %s by %s%s\n", offset, duration, p.By, formatReasonSuffix(p.Reason))
+		fmt.Fprintf(w, "Paused %s after the start. The pause lasted %s and was requested by %s%s\n",
+			offset, duration, p.By, formatReasonSuffix(p.Reason))
 	}
 	if p := e.Paused; p != nil {
 		writeLinesf(w,

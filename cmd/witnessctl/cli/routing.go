@@ -120,7 +120,7 @@ func writeRouting(w io.Writer, body *api.RoutingBody) {
 	writeSessions(w, body.Routers)
 	for _, speaker := range body.Speakers {
 		if speaker.State == api.BGPDown {
-			fmt.Fprintf(w, "The BGP speaker of %s has a problem.\n    %s\n",
+			fmt.Fprintf(w, "The BGP speaker of witness %s has a problem.\n    %s\n",
 				speaker.Witness, escape.Line(speaker.Error))
 		}
 	}

@@ -108,7 +108,7 @@ func writeService(w io.Writer, body *adminapi.ServiceBody) {
 	field("operational", spec.Impact.Operational)
 	field("regulatory", spec.Impact.Regulatory)
 	if names := spec.OutageDeclaredBy; len(names) > 0 {
-		field("outage", "can be declared by "+strings.Join(names, ", "))
+		field("outage", "can be officially declared by "+strings.Join(names, ", "))
 	}
 	for _, step := range spec.Escalation {
 		field("escalation", fmt.Sprintf("after %s: %s", time.Duration(step.After), step.Contact))

@@ -109,7 +109,8 @@ func describeRiskImpact(item *risk.Item) string {
 		parts[0] = "tier " + item.Tier
 	}
 	for _, currency := range textutil.SortedKeys(item.CostPerHour) {
-		parts = append(parts, strconv.FormatFloat(item.CostPerHour[currency], 'f', 0, 64)+" "+currency+" per hour")
+		cost := strconv.FormatFloat(item.CostPerHour[currency], 'f', 0, 64)
+		parts = append(parts, cost+" "+currency+" per hour of downtime")
 	}
 	return strings.Join(append(parts, formatCount(len(item.Services), "service")), ", ")
 }
@@ -150,7 +151,7 @@ func writeRiskHistory(w io.Writer, body *adminapi.RiskHistoryBody) {
 	}
 	t.write(w)
 	if !body.Complete {
-		writeLine(w, "Some risks may be missing from this list. "+
-			"The risk history has reached its size limit, or the witnesses have been restored.")
+		writeLine(w, "Some risks may be missing from this list. The risk history has reached its size limit, or the "+
+			"witnesses have been restored.")
 	}
 }

@@ -76,6 +76,6 @@ func (a *app) signOffRunbook(ctx context.Context, args []string) error {
 	request := adminapi.SignOffRequest{Revision: args[1], By: a.by, Reason: a.reason}
 	return sendAndPrint(ctx, a, postCall(apiPath("services", args[0], "runbook", "sign-off"), request),
 		func(w io.Writer, _ *api.CommitResponse) {
-			fmt.Fprintf(w, "Revision %s of the runbook for %s is signed off.\n", args[1], args[0])
+			fmt.Fprintf(w, "Revision %s of the runbook for service %s is signed off.\n", args[1], args[0])
 		})
 }

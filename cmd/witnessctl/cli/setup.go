@@ -281,8 +281,8 @@ func (a *app) newVoterCheck(name string, body *adminapi.WitnessesBody) func(cont
 		i := slices.IndexFunc(body.Witnesses, func(m adminapi.WitnessInfo) bool { return m.Name == name })
 		switch {
 		case i < 0:
-			return errors.New("the other witnesses have not added this witness yet. " +
-				"They must be able to reach its TCP port " + peerPort)
+			return errors.New("the other witnesses have not added this witness yet. Check that they can reach its " +
+				"TCP port " + peerPort)
 		case !body.Witnesses[i].Voter:
 			isVoterDown := func(m adminapi.WitnessInfo) bool { return m.Voter && !m.IsHealthy() }
 			if down := slices.IndexFunc(body.Witnesses, isVoterDown); down >= 0 {

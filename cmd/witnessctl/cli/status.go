@@ -102,7 +102,7 @@ func healthExitError(status health.Status) error {
 }
 
 // healthStatusHelp explains each health status, for the help texts.
-const healthStatusHelp = `  protected     failover is automatic and safe if the primary's host, its BMC or its site fails
+const healthStatusHelp = `  protected     failover is automatic and safe even if the primary's host fails together with its BMC or site
   partial       failover is automatic if the host fails, but manual or unverified in another failure scenario
   unfenced      fencing is disabled (fencing: none), so failover relies on lease expiry alone
   unprotected   the cluster is running, but the next failure would need an operator

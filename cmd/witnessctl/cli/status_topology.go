@@ -43,7 +43,7 @@ func (a *app) showTopology(c *cobra.Command) action {
 		}
 		return a.print(body, func(w io.Writer) {
 			writeLine(w, body.Summary)
-			t := &table{head: []string{"Single point of failure", "Stops", "Cause and remedy"}}
+			t := &table{head: []string{"Single point of failure", "What its failure stops", "Cause and remedy"}}
 			for _, p := range body.SinglePoints {
 				t.add(p.Kind+" "+p.Name, p.Stops, p.Text)
 			}

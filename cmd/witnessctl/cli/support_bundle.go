@@ -152,7 +152,8 @@ func (a *app) collectFromWitnesses(ctx context.Context, b *supportBundle, cluste
 				servers = append(servers, w.API)
 				nameByServer[w.API] = w.Name
 			} else if isNew {
-				b.Missing["witness "+w.Name] = "its API address is unknown or uses another protocol. Add it to --server"
+				b.Missing["witness "+w.Name] = "this witness's API address is unknown, or its scheme (http or https) " +
+					"differs from --server. Add the address to --server"
 			}
 		}
 	}

@@ -117,12 +117,13 @@ func describeTrial(name string, t *hw.Trial) string {
 		return name + " already has these settings"
 	}
 	if t.State == hw.TrialRolledBack {
-		return fmt.Sprintf("%s rolled back the change %s: %s", name, t.Change, t.Reason)
+		return fmt.Sprintf("%s rolled back to its previous settings. Attempted change: %s. Cause: %s",
+			name, t.Change, t.Reason)
 	}
 	verbs := map[string]string{
-		hw.TrialPlanned:   " would apply ",
-		hw.TrialPending:   " is testing ",
-		hw.TrialConfirmed: " is healthy and has kept ",
+		hw.TrialPlanned:   " would apply this change: ",
+		hw.TrialPending:   " is testing this change: ",
+		hw.TrialConfirmed: " is healthy and has kept this change: ",
 	}
 	return name + verbs[t.State] + t.Change
 }

@@ -138,7 +138,8 @@ func writeBackups(w io.Writer, body *api.BackupBody) {
 	if !body.Last.IsZero() {
 		last = "The latest backup contains all changes up to " + formatTime(body.Last) + "."
 	}
-	fmt.Fprintf(w, "%s keeps its backups in %[3]s (copies: %[2]d). %[4]s\n", body.Node, body.Copies, body.Dir, last)
+	fmt.Fprintf(w, "%s keeps its backups in %[3]s (number of backups: %[2]d). %[4]s\n",
+		body.Node, body.Copies, body.Dir, last)
 	if body.Overdue {
 		fmt.Fprintln(w,
 			"! A backup is overdue, because none has succeeded within the time set in `backup.alert_after`.")

@@ -324,7 +324,7 @@ func writePendingWitnesses(w io.Writer, list []api.PendingWitness) {
 	}
 	writeLine(w, "These witnesses are allowed to join but have not joined yet. "+
 		"To prevent one from joining, run `witnessctl witness remove NAME`.")
-	t := &table{head: []string{"Name", "Credential", "Expires", "Issued by", "Used from"}}
+	t := &table{head: []string{"Name", "Credential", "Expires", "Issued by", "Used from address"}}
 	for _, e := range list {
 		t.add(cmp.Or(e.Name, "(any name)"), e.Credential, formatTime(e.ExpiresAt), orDash(e.By), orDash(e.From))
 	}

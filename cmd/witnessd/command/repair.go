@@ -125,8 +125,8 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 		}
 		if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If entry "+
-				"%d crashes other witnesses, this witness must skip it too, so add --force. This witness then stops "+
-				"voting and serving clients until the entry is skipped", cfg.Name, request.Index)
+				"%d crashes other witnesses, add --force, because every witness must agree to skip the entry. This "+
+				"witness then stops voting and serving clients until the entry is skipped", cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)

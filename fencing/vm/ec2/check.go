@@ -74,8 +74,9 @@ func (d *Device) checkNotSuspended(instance *types.Instance) error {
 	switch stopReasonOf(instance) {
 	case reasonHibernated:
 		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. Starting the "+
-			"instance would resume the old database process. Block the instance's network access first, then start "+
-			"it and stop it without hibernation. Alternatively, terminate the instance", d.config.InstanceID)
+			"instance would resume the old database process. Either terminate the instance, or shut it down fully. "+
+			"To shut it down, block its network access, start it, and then stop it without hibernation",
+			d.config.InstanceID)
 	case reasonSpotInterruption:
 		return newPermanentError("%s is an interrupted Spot Instance, so Quorate can neither fence it nor boot it. "+
 			"EC2 can restart it at any time. Wait for the restart, or terminate the instance", d.config.InstanceID)

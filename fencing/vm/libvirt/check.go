@@ -175,10 +175,10 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {
-			readiness.AddWarning("the VM is transient, so fencing also removes it from its hypervisor. Quorate then "+
-				"cannot restart the VM there. If fencing is interrupted, Quorate may also be unable to confirm that "+
-				"the VM is off. "+
-				"Make %s persistent on %s with `virsh define`, and use `--persistent` whenever you migrate it",
+			readiness.AddWarning("the VM is transient, so fencing would also remove it from its hypervisor. Quorate "+
+				"could then not restart the VM there. If fencing is interrupted, Quorate may also be unable to "+
+				"confirm that the VM is off. Make %s persistent on %s with `virsh define`, and use `--persistent` "+
+				"whenever you migrate it",
 				name, h.Label)
 		}
 	}

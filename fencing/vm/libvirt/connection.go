@@ -84,7 +84,7 @@ func (h *hypervisor) call(ctx context.Context, calls func() error) error {
 	case wasInterrupted && isBroken:
 		return fmt.Errorf("libvirt did not respond in time: %w", context.Cause(ctx))
 	case hasCode(err, golibvirt.ErrOperationDenied):
-		return newPermanentError("the connection is read-only, so it cannot power the VM off or on. "+
+		return newPermanentError("the libvirt connection is read-only, so it cannot power the VM off or on. "+
 			"Use libvirt's read-write socket.\n%w", err)
 	case hasCode(err, golibvirt.ErrAccessDenied) && !isPermanent(err): // A command explains its own denial.
 		return newPermanentError("the account lacks a privilege to read the state of the VM. Make sure that the "+

@@ -41,9 +41,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready.AddError(o.checkStoppable(vmid))
 	// While HA is disarmed, the status reports no HA resource, but the list of guests still does.
 	if haState := d.location.HAState; o.status.isHAResource() || (haState != "" && haState != "ignored") {
-		ready.AddWarning("VM %d is an HA resource, so Proxmox VE restarts it on another node if its node fails. "+
-			"In addition, fencing an HA resource can take 30 s. To remove the VM from HA, "+
-			"run `ha-manager remove vm:%[1]d`", vmid)
+		ready.AddWarning("VM %d is an HA resource, so Proxmox VE restarts it on another node if its node fails. This "+
+			"could bring back an old primary after a failover. In addition, fencing an HA resource can take 30 s. To "+
+			"remove the VM from HA, run `ha-manager remove vm:%[1]d`", vmid)
 	}
 	if config.textOf("onboot") == "1" {
 		ready.AddWarning("VM %d starts whenever its node boots, even if it was fenced. "+
@@ -96,12 +96,12 @@ func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported err
 		case first == nil:
 			first = &probe
 		case probe.membership.cluster != first.membership.cluster:
-			ready.AddError(fmt.Errorf("the wrong VM could be fenced, because %s and %s belong to different "+
-				"clusters. List only the nodes of one cluster in `url`", first.endpoint.host, probe.endpoint.host))
+			ready.AddError(fmt.Errorf("the wrong VM could be fenced, because %s and %s belong to different Proxmox "+
+				"VE clusters. List only the nodes of one cluster in `url`", first.endpoint.host, probe.endpoint.host))
 		}
 	}
 	if len(probes) == 1 && first != nil && len(first.membership.online) > 1 {
-		ready.AddWarning("Fencing fails whenever %s is down, because `url` lists only that node. Add the other nodes "+
+		ready.AddWarning("Fencing would fail if %s went down, because `url` lists only that node. Add the other nodes "+
 			"of the Proxmox VE cluster to `url`", first.endpoint.host)
 	}
 }
@@ -156,7 +156,7 @@ func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) 
 		if isUncertain(job) {
 			condition = ", if the VM is in the pool " + job.Pool
 		}
-		ready.AddWarning("VM %d cannot be fenced while it is being backed up. The backup job %s (schedule %q) "+
+		ready.AddWarning("VM %d cannot be fenced during its scheduled backups. The backup job %s (schedule %q) "+
 			"locks the VM%s. Exclude the VM from the job, and back up only the database instead of the whole VM",
 			guest.VMID, job.ID, job.Schedule, condition)
 	}

@@ -119,7 +119,7 @@ func TestCheckRefusesNodesOfTwoClusters(t *testing.T) {
 	}
 	all[0]["url"] += "," + all[1]["url"]
 	all[0]["cert_sha256"] += "," + all[1]["cert_sha256"]
-	expectOnly(t, must.Get(openDevice(t, all[0]).Check(t.Context()))(t).Errors, "different clusters")
+	expectOnly(t, must.Get(openDevice(t, all[0]).Check(t.Context()))(t).Errors, "different Proxmox VE clusters")
 }
 
 func TestRedirectIsNotFollowed(t *testing.T) {

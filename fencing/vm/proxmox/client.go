@@ -80,7 +80,8 @@ func fetchData[T any](ctx context.Context, e *endpoint, path string) (T, error) 
 	}
 	err = e.explainError(err)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		err = fmt.Errorf("a node did not respond in time. If the node is only slow, raise `call_timeout`.\n%w", err)
+		err = fmt.Errorf("a Proxmox VE node did not respond in time. If the node is only slow, raise "+
+			"`call_timeout`.\n%w", err)
 	}
 	var zero T
 	return zero, err

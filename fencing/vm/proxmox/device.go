@@ -114,7 +114,7 @@ func (d *Device) On(ctx context.Context) error {
 	case o.state == fencing.PowerOn:
 		return fencing.ErrAlreadyInState
 	case hasMemory:
-		return fmt.Errorf("%w: VM %d was not started because it is not off (%s). Power it off first",
+		return fmt.Errorf("%w: VM %d was not started because it is not fully off (%s). Power it off first",
 			fencing.ErrPermanent, d.config.VMID, o.summary)
 	case o.isSaved:
 		return fmt.Errorf("%w: %w", fencing.ErrPermanent, hibernationError(d.config.VMID))

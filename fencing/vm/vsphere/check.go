@@ -145,7 +145,7 @@ func allowsCommands(license types.LicenseManagerLicenseInfo) bool {
 // checkHost sets the placement, and warns if the host starts the VM when it boots.
 func (c *readinessCheck) checkHost(ctx context.Context) (err error) {
 	if c.result.Placement, err = c.session.readPlacement(ctx, c.vm); err != nil {
-		c.addUnknown("the VM shares its host with another member or a witness", err)
+		c.addUnknown("the VM shares its ESXi host with another cluster member or a witness", err)
 	}
 	if c.vm.runtime.Host == nil {
 		return errNoHost
@@ -159,7 +159,7 @@ func (c *readinessCheck) checkHost(ctx context.Context) (err error) {
 		return entry.Key.Value == c.vm.ref.Value && strings.EqualFold(entry.StartAction, "powerOn")
 	})
 	if startsVM && valueOf(valueOf(config.Defaults).Enabled) {
-		c.result.AddWarning("a fenced VM starts again when its ESXi host boots, because autostart is enabled. " +
+		c.result.AddWarning("after fencing, the VM would start again when its ESXi host boots. Autostart is enabled. " +
 			"Disable autostart for the VM, or make sure that the database does not start as a primary at boot")
 	}
 	return nil
@@ -187,7 +187,7 @@ func (c *readinessCheck) checkHA(ctx context.Context) error {
 	}
 	restarts, err := c.session.wouldHARestart(ctx, c.vm)
 	if restarts {
-		c.result.AddWarning("vSphere HA restarts the VM if its host fails, even after a replica has been promoted. " +
+		c.result.AddWarning("vSphere HA would restart the VM if its host failed, even after a replica was promoted. " +
 			"Add a VM override that sets the restart priority to Disabled, " +
 			"or make sure that the database does not start as a primary at boot")
 	}

@@ -289,10 +289,11 @@ func TestSimulatorCheck(t *testing.T) {
 			wantWarning: "unknown whether the account is allowed",
 		},
 		"HA by default": {
-			change: func(s *simulation) { s.enableHA("medium", "clusterRestartPriority") }, wantWarning: "HA restarts",
+			change:      func(s *simulation) { s.enableHA("medium", "clusterRestartPriority") },
+			wantWarning: "HA would restart",
 		},
 		"HA by override": {
-			change: func(s *simulation) { s.enableHA("disabled", "high") }, wantWarning: "HA restarts",
+			change: func(s *simulation) { s.enableHA("disabled", "high") }, wantWarning: "HA would restart",
 		},
 		"HA disabled by override": {change: func(s *simulation) { s.enableHA("medium", "disabled") }},
 		"HA disabled by default":  {change: func(s *simulation) { s.enableHA("disabled", "") }},

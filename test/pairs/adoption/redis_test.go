@@ -127,7 +127,7 @@ func TestRedisWithSentinelInEightCommands(t *testing.T) {
 	s.awaitSentinels()
 	out := s.runGuideCommand(redisGuide, adoptHeading, "cache")
 	must.NoError(t, lab.CheckContains(out,
-		"Remove mymaster from the Sentinels at 10.0.1.21:26379, 10.0.2.21:26379, 10.0.3.11:26379",
+		"Stop monitoring mymaster on the Sentinels at 10.0.1.21:26379, 10.0.2.21:26379, 10.0.3.11:26379",
 		"db2: Set protected-mode to no", "Adopted cache. db1 is the primary",
 		"Sentinel clients keep the master name mymaster"))
 	must.Contain(t, s.runShell("w1", "witnessctl config show"), "sentinel_name: mymaster")

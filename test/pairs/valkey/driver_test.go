@@ -232,7 +232,7 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a.config.StartCommand = a.config.StartCommand[:2]
 	lab.LocalHost(t).Run(t, a.config.StartCommand...) // This simulates systemd's Restart=always.
 	a.waitForStatus(func(s driver.Status) bool {
-		return strings.Contains(s.IneligibleReason, "it came up writable")
+		return strings.Contains(s.IneligibleReason, "restarted as a writable primary")
 	})
 	a.waitForStatus(func(s driver.Status) bool { return s.Role == driver.RoleReplica })
 	a.killServer()

@@ -54,7 +54,7 @@ func TestStatus(t *testing.T) {
 	f.Nodes[1].Host.Run(t, "ip", "route", "replace", "unreachable", address)
 	f.Nodes[2].Host.Run(t, "ip", "address", "add", address+"/32", "dev", "lo")
 	f.waitCheck(t, 0, "w2: unknown: the witness has no route", "w3: unknown: the check was skipped",
-		"is on the witness's own host")
+		"is assigned to the witness's own host")
 
 	f.Nodes[1].Kill()
 	f.Nodes[2].Kill()

@@ -33,19 +33,19 @@ type plantedRisk struct {
 
 // plantedRisks is in the order of the expected ranking.
 var plantedRisks = []plantedRisk{
-	{"witness-quorum/uplink:carrier-one", 40, "breaks the witness quorum", true},
+	{"witness-quorum/uplink:carrier-one", 40, "would break the witness quorum", true},
 	{"slow-dependency/third-party:cloud-sso", 3, "may take 4 hours to recover", true},
 	{"logical-slot/cluster:orders", 7, "logical slot debezium", false},
-	{"single-point/feed:ams-a", 3, "power feed ams-a stops inventory", true},
+	{"single-point/feed:ams-a", 3, "power feed ams-a would stop inventory", true},
 	{"data-loss/cluster:payments", 2, "payments replicates asynchronously", false},
 	{"old-backup/cluster:catalog", 2, "catalog is 3 days old", false},
 	{"slow-link/amsterdam+toronto", 1, "Commits on ledger wait", true},
 	{"overdue-drill/cluster:accounts", 1, "switchover drill required for statements", false},
-	{"single-point/site:utrecht", 7, "stops billing, shipping and wiki", true},
-	{"single-point/uplink:utr-sw7", 3, "stops shipping", true},
+	{"single-point/site:utrecht", 7, "would stop billing, shipping and wiki", true},
+	{"single-point/uplink:utr-sw7", 3, "would stop shipping", true},
 	{"slow-dependency/service:tax-rates", 1, "exceeds the RTO of invoicing", true},
 	{"single-point/third-party:office-dns", 1, "site-search will be down", true},
-	{"single-point/hypervisor:kvm4", 3, "stops crm", true},
+	{"single-point/hypervisor:kvm4", 3, "would stop crm", true},
 	{"untested-backup/cluster:hr", 3, "No backup of hr has been tested", false},
 	{"single-point/host:wiki-1", 2, "therefore handbook and intranet", true},
 }

@@ -65,7 +65,7 @@ func TestWrongSettings(t *testing.T) {
 
 	config := f.config
 	config.Clients = "other"
-	expectCheck(t, config, "would also block client.db")
+	expectCheck(t, config, "would also block other Ceph clients (client.db")
 
 	// An existing entry for the wrong address is not a fence either.
 	config = f.config

@@ -262,7 +262,7 @@ func TestFaults(t *testing.T) {
 
 func (c *cluster) runCampaign(t *testing.T, faults []fault, random *rand.Rand) {
 	leader := c.waitUntilWhole(t)
-	c.witnesses.WaitCtlOutput(t, waitTimeout, "keeps running if the witnesses fail", "cluster", "show", "files")
+	c.witnesses.WaitCtlOutput(t, waitTimeout, "would keep running if the witnesses failed", "cluster", "show", "files")
 	c.witnesses.WaitCtlOutput(t, waitTimeout, "would take over in", "cluster", "show", "files")
 	changes := 0
 	order := random.Perm(len(faults))

@@ -166,7 +166,7 @@ func TestGlusterLosesCurrentCopy(t *testing.T) {
 	g.waitState("degraded", "need healing")
 	g.runGluster("volume start files force")
 	g.signalBrick(0, "KILL")
-	g.waitState("down", "no reachable brick has an up-to-date copy")
+	g.waitState("down", "no up-to-date copy on any reachable brick")
 	g.expectWriteFails()
 
 	g.signalBrick(1, "KILL")

@@ -144,7 +144,7 @@ func TestPlacementAndSynchronousFailover(t *testing.T) {
 	e.start(t, nil)
 	e.waitForOutput(t, "status", "db2 and witness w3 could fail together")
 	e.vms[1].Migrate(0) // The VM moves to the first other node, which is pve1.
-	e.waitForOutput(t, "risk", "Losing hypervisor pve1 stops demo")
+	e.waitForOutput(t, "risk", "Losing hypervisor pve1 would stop demo")
 	e.waitForOutput(t, "status", "db1 and db2 could fail together")
 	lab.WaitFor(t, lab.DefaultTimeout, "the migration back to pve2", func() bool {
 		if e.vms[1].Node() == "pve1" {

@@ -178,7 +178,7 @@ func (e *environment) testBadInput(t *testing.T) {
 		"SSH host key":  withSettings(ssh, "host_keys", e.hv1.KnownHostsLine(t, "ed25519")+wrongHostKey),
 		"virsh domuuid": withSettings(ssh, "uuid", libvirtlab.NewUUID()),
 		"sshd cannot open /run/libvirt/libvirt-sock": withSettings(ssh, "user", libvirtlab.ReadOnlyUser),
-		"the connection is read-only": withSettings(ssh, "user", libvirtlab.ReadOnlyUser,
+		"the libvirt connection is read-only": withSettings(ssh, "user", libvirtlab.ReadOnlyUser,
 			"url", e.URLs("qemu+ssh", "?socket="+libvirtlab.ReadOnlySocket)),
 		"tls_allowed_dn_list": withSettings(tls, "client_cert", otherCert, "client_key", otherKey),
 		"is not trusted":      withSettings(tls, "ca", otherCert),

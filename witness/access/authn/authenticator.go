@@ -281,7 +281,7 @@ func (g *Authenticator) rejectAsStale(from, credentialKind, reason string) error
 	err := newError(entry.CodeNoQuorum, "access.behind",
 		"this witness cannot verify the %s, because it has not caught up with the other witnesses", credentialKind)
 	g.activity.addDenial(access.DenialRecord{Kind: access.DenialLogin, Rule: err.Rule, Reason: err.Msg}, from)
-	err.Msg += ". Use another witness, try again, or start the witnesses that are down"
+	err.Msg += ". Try again, or use another witness. If any witnesses are down, start them"
 	if reason != "" {
 		err.Msg += ". Details: " + reason
 	}

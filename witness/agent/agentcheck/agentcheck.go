@@ -115,7 +115,7 @@ func (s *Server) Respond(ctx context.Context, line string) string {
 		current.lastError = fmt.Sprint(err)
 		if previous.lastError == "" {
 			s.Log.Warn(
-				"cannot determine the member's role, so the HAProxy server for this member keeps its current state",
+				"cannot determine the member's role, so HAProxy keeps the member's current up or down state",
 				"request", line, "err", current.lastError,
 			)
 		}

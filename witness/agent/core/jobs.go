@@ -225,7 +225,8 @@ func (c *Core) StopError() error {
 	if c.term == nil || c.term.stopErr == nil {
 		return nil
 	}
-	return fmt.Errorf("the service of %s could not be stopped and may still accept writes: %w", c.Lease, c.term.stopErr)
+	return fmt.Errorf("the local service of cluster %s could not be stopped and may still accept "+
+		"writes: %w", c.Lease, c.term.stopErr)
 }
 
 // HandleJobResult processes the result of the running job. After any job other than a status check,

@@ -92,8 +92,8 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"The agent did not record its approval in the file %[1]s in time. If I/O stays frozen, check "+
-				"that the variable PARTS in the service's .conf file includes drbd (see "+
+				"The handler timed out waiting for witness-agent to allow that through the file %[1]s. "+
+				"If I/O stays frozen, check that the variable PARTS in the service's .conf file includes drbd (see "+
 				"docs/guides/storage.md)", markerPath, h.Resource)
 		}
 	}

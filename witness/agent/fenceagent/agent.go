@@ -126,7 +126,7 @@ func (a *agent) findHost(v *hostList, name string) (*api.Host, error) {
 	case 1:
 		return members[0], nil
 	case 0:
-		return nil, fmt.Errorf("the witnesses have no node %q%s. The known nodes are: %s. "+
+		return nil, fmt.Errorf("the Quorate configuration has no node %q%s. The known nodes are: %s. "+
 			"If Pacemaker uses different names, set pcmk_host_map", name, a.clusterSuffix(), strings.Join(known, ", "))
 	}
 	return nil, fmt.Errorf("%d clusters have a member named %q. Select a cluster with the cluster= parameter",

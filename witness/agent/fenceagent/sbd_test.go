@@ -112,7 +112,7 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 				}
 			})
 			runOn(t, "n1", nodeWith(t, nil))
-			must.Contain(t, p.startAgent("action=monitor\ncluster=pair")(), "exit 0", "SBD resets n1 within")
+			must.Contain(t, p.startAgent("action=monitor\ncluster=pair")(), "exit 0", "SBD would reset n1 within")
 			p.loseNode1()
 			runOn(t, "n2", nodeWith(t, nil))
 			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1",

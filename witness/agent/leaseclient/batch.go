@@ -98,7 +98,7 @@ func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.Batc
 		e := result.Error
 		return api.LeaseResponse{}, &api.Error{Code: e.Code, Rule: e.Rule, Message: e.Message}
 	case result.Response == nil || result.Response.Lease != call.Lease:
-		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. "+
+		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the lease of cluster %s. "+
 			"Check that the URL points to a witness", call.Lease)
 	}
 	response := *result.Response

@@ -77,7 +77,7 @@ func (c *Client) Call(
 		err = c.doJSON(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &response)
 	}
 	if err == nil && response.Lease != name {
-		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. "+
+		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the lease of cluster %s. "+
 			"Check that the URL points to a witness", name)
 	}
 	return response, err

@@ -107,7 +107,7 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	// A rollback also restores or removes the files in p.touched, although the plan does not write
 	// them itself.
 	p.touched = append(p.touched, filepath.Join(agentStateDir, request.Cluster+".json"))
-	p.addChange(nil, "Write %s and the agent's credentials, and enable and start the agent.", agentConfigPath)
+	p.addChange(nil, "Write %s and the agent's credentials. Then enable and start the agent.", agentConfigPath)
 	return nil
 }
 

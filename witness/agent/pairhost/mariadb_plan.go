@@ -179,7 +179,7 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 			"rollback can restore it. Cause: %s.", err)
 	}
 	if err := checkLinkRunning(link); err != nil {
-		p.Problemf("Repair the replica before you adopt the pair. The problem is that %s.", err)
+		p.Problemf("Repair the replica before you adopt the pair. Currently, %s.", err)
 	}
 	if link["SQL_Delay"] != "0" {
 		p.Problemf("The replica is delayed by %s s, so it would be too far behind to take over in a failover. Set "+
@@ -241,7 +241,7 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		}
 		return s.startReplication(ctx)
 	}
-	p.addChange(restart, "Restart the replica to turn on %s. The primary keeps running.", strings.Join(reasons, ", "))
+	p.addChange(restart, "Restart the replica to enable %s. The primary keeps running.", strings.Join(reasons, ", "))
 }
 
 // listensOn reports whether a list of bind addresses covers an IP address. Host names are not
@@ -320,7 +320,8 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 			}
 		}
 	}
-	p.addChange(s.createAccount, "Create the account %s, without writing to the binary log.", replicationAccount)
+	p.addChange(s.createAccount, "Create the replication account %s, without writing to the "+
+		"binary log.", replicationAccount)
 	return nil
 }
 

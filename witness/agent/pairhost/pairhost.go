@@ -200,7 +200,7 @@ func (h *host) discoverServer(ctx context.Context) error {
 		return err
 	}
 	if j != nil {
-		h.response.Problemf("An adoption of %s was interrupted on this host. "+
+		h.response.Problemf("An adoption of cluster %s was interrupted on this host. "+
 			"Undo it first, by repeating your `witnessctl "+
 			"cluster adopt` command with --name %[1]s --rollback.", j.Request.Cluster)
 		if self := &j.Request.Self; j.Request.Cluster == h.request.Cluster {

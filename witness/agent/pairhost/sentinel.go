@@ -189,10 +189,10 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	slices.Sort(names)
 	p.sentinelNames = slices.Compact(names)
 	name := strings.Join(p.sentinelNames, " and ")
-	p.addChange(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients will no longer find %s through these Sentinels, but can query the witnesses instead. Before you "+
-		"continue, set `sentinel.listen` on the witnesses, and add the witnesses to each client's list of Sentinels "+
-		"(docs/guides/client-routing.md).", name)
+	p.addChange(nil, "Stop monitoring %s on the Sentinels at %s.", name, strings.Join(addresses, ", "))
+	p.Warnf("Clients will no longer find the primary of %s through these Sentinels, but can query the witnesses "+
+		"instead. Before you continue, set `sentinel.listen` on the witnesses, and add the witnesses to each "+
+		"client's list of Sentinels (docs/guides/client-routing.md).", name)
 	return nil
 }
 

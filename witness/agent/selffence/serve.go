@@ -242,8 +242,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	}
 	switch {
 	case request.Term != term.Term:
-		w.sendReply(request.ID, "the self-fencing process rejected the agent's request. "+
-			"The request refers to a different promotion of this member than the one that the process is monitoring")
+		w.sendReply(request.ID, "the self-fencing process rejected the agent's request. Either the request is "+
+			"outdated, or the process is still stopping the service after this member's last period as primary")
 		return
 	case request.Disarm:
 		term.ended = true

@@ -98,7 +98,8 @@ func (c *Ceph) readState(ctx context.Context, run runFunc) (s cephState, err err
 	decoder := json.NewDecoder(strings.NewReader(raw))
 	for _, into := range []any{&s.tree, &s.quorum, &s.osdMap, &s.status} {
 		if err := decoder.Decode(into); err != nil {
-			return s, fmt.Errorf("the output of ceph is incomplete (%w). Check that its user has mon 'allow r'", err)
+			return s, fmt.Errorf("the output of ceph is incomplete (%w). "+
+				"Check that the Ceph user has the capability mon 'allow r'", err)
 		}
 	}
 	return s, nil
@@ -157,7 +158,7 @@ func (s *cephState) countPGs() (n pgCounts) {
 func (s *cephState) decideState(pgs pgCounts) (state, text string) {
 	var problems []string
 	if up, all := len(s.quorum.Names), len(s.quorum.MonMap.Mons); up < all {
-		problems = append(problems, fmt.Sprintf("%d of %d monitors are in the quorum", up, all))
+		problems = append(problems, fmt.Sprintf("only %d of %d monitors are in the quorum", up, all))
 	}
 	down := 0
 	for _, osd := range s.osdMap.OSDs {

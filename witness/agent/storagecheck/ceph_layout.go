@@ -106,7 +106,7 @@ func (s *cephState) warnAboutPools(layout *api.StorageLayout) {
 			textutil.JoinFirst(singleCopy, 5)+".", remedy)
 	}
 	if len(noMargin) > 0 {
-		addWarning(layout, "pool-size", "One OSD failure stops I/O. In these pools, min_size equals size: "+
+		addWarning(layout, "pool-size", "A single OSD failure would stop I/O. In these pools, min_size equals size: "+
 			textutil.JoinFirst(noMargin, 5)+".", remedy)
 	}
 }

@@ -127,8 +127,9 @@ func (g *Gluster) readLayout(ctx context.Context, run runFunc, layout *api.Stora
 		}
 		if strings.Contains(text, "Thin-arbiter-path:") {
 			layout.ID = volume.ID
-			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. If only an "+
-				"outdated brick is running, files can still be created on it, even though the client gets an error.",
+			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. "+
+				"If the only running brick is outdated, creating a file returns an error but can still leave the "+
+				"file on that brick.",
 				"Move the data to a volume with `replica 3 arbiter 1`.")
 			return volume, errors.New("the volume cannot be checked, because it has a thin arbiter")
 		}
@@ -179,7 +180,7 @@ func warnAboutGluster(layout *api.StorageLayout, options map[string]string) {
 	}
 	warnAboutSingleHost(layout)
 	if !isOn("cluster.self-heal-daemon") {
-		addWarning(layout, "no-self-heal", "A brick stays outdated after an outage, because self-healing is off.",
+		addWarning(layout, "no-self-heal", "A brick would stay outdated after an outage, because self-healing is off.",
 			"Set cluster.self-heal-daemon to on.")
 	}
 	if policy := options["cluster.favorite-child-policy"]; policy != "none" && policy != "" {
@@ -245,7 +246,7 @@ func evaluateHeals(volume glusterVolume, heals []brickHeal, r *api.StorageReport
 	case splitBrain > 0:
 		r.State, r.Text = api.StorageSplitBrain, fmt.Sprint("files in split-brain: ", splitBrain)
 	case lacksCurrentCopy:
-		r.State, r.Text = api.StorageDown, "no reachable brick has an up-to-date copy of some files; "+r.Text
+		r.State, r.Text = api.StorageDown, "some files have no up-to-date copy on any reachable brick; "+r.Text
 	case len(problems) > 0:
 		r.State = api.StorageDegraded
 	default:

@@ -171,7 +171,7 @@ const resultName = "quorate_result"
 func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome, error) {
 	name := task.Step.Command
 	failure := func(subject, out string, err error) error {
-		text := fmt.Sprintf("%s failed with exit code %d", subject, hook.ExitCode(err))
+		text := fmt.Sprintf("command %s failed with exit code %d", subject, hook.ExitCode(err))
 		if result := resultLine(out); result != "" {
 			return redactedError{text + ": " + result, err}
 		}
@@ -181,7 +181,7 @@ func (c *Config) runCommand(ctx context.Context, task api.Task) (api.TaskOutcome
 	if err != nil {
 		return api.TaskOutcome{}, failure(name, out, err)
 	}
-	text := name + " ran on " + c.Host
+	text := "command " + name + " ran on " + c.Host
 	if c.Confirm[name] != nil {
 		if out, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
 			return api.TaskOutcome{}, failure(name+" exited with 0, but its `confirm` check", out, err)

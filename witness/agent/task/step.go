@@ -46,7 +46,7 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	rec, err := w.journal.readRecord(task.Key)
 	switch {
 	case err != nil:
-		return w.failedOutcome("%s was not run, because the agent cannot read its task journal: %v", name, err)
+		return w.failedOutcome("task %s was not run, because the agent cannot read its task journal: %v", name, err)
 	case rec != nil && rec.Outcome != nil:
 		return *rec.Outcome
 	case rec != nil:
@@ -59,11 +59,11 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml",
 			name, textutil.JoinFirst(textutil.SortedKeys(w.jobs), 10), w.Cluster)
 	case ctx.Err() != nil:
-		return w.failedOutcome("%s was not run, because the step's timeout had already expired", name)
+		return w.failedOutcome("task %s was not run, because the step's timeout had already expired", name)
 	}
 	rec = &record{Key: task.Key, Job: name, Started: time.Now()}
 	if err := w.journal.writeRecord(rec); err != nil {
-		return w.failedOutcome("%s was not run, because the agent cannot write its task journal: %v", name, err)
+		return w.failedOutcome("task %s was not run, because the agent cannot write its task journal: %v", name, err)
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", task.Execution, "step", task.Step.ID)
 	outcome, err := stepJob.run(hook.WithScope(ctx, w.buildHookScope(task)), task)
@@ -77,12 +77,11 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	case ctx.Err() == nil:
 		outcome.Text = w.failedOutcome("%v", err).Text
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		outcome.Text = w.failedOutcome("%s timed out and was killed after %s. "+
-			"Check what the command has already changed, "+
-			"and increase the step's timeout", name, textutil.FormatAge(time.Since(rec.Started))).Text
+		outcome.Text = w.failedOutcome("task %s timed out and was killed after %s. Check what the task has already "+
+			"changed, and increase the step's timeout", name, textutil.FormatAge(time.Since(rec.Started))).Text
 	case errors.Is(context.Cause(ctx), errStepEnded):
-		outcome.Text = w.failedOutcome("%s was killed, because its recovery plan step was canceled or has already "+
-			"ended", name).Text
+		outcome.Text = w.failedOutcome("task %s was killed, because its recovery plan step was canceled or has "+
+			"already ended", name).Text
 	default:
 		outcome.Text = w.interruptedOutcome(name).Text
 	}
@@ -125,8 +124,8 @@ func (w *Worker) finishInterruptedSteps() {
 
 // interruptedOutcome returns the outcome of a job that was running when the agent stopped.
 func (w *Worker) interruptedOutcome(name string) api.TaskOutcome {
-	return w.failedOutcome("%s was interrupted, because the agent stopped. It will not be retried. "+
-		"Check what the command has already changed, then run the recovery plan again", name)
+	return w.failedOutcome("task %s was interrupted, because the agent stopped. It will not be retried. "+
+		"Check what the task has already changed, then run the recovery plan again", name)
 }
 
 // failedOutcome returns a failed outcome whose text starts with the name of this host.

@@ -109,8 +109,9 @@ func (s *patroniSource) problem() Problem {
 	defer s.mu.Unlock()
 	var rivalProblem, witnessProblem Problem
 	if rival := s.state.Rival(); rival != "" {
-		rivalProblem.Message = "this host does not take the virtual IP, although its Patroni reports that it is the " +
-			"leader. The witnesses name " + rival + " as the primary, not " + s.config.Member +
+		rivalProblem.Message = "this host does not take the virtual IP, because Patroni and the witnesses disagree. " +
+			"The local Patroni reports that it is the leader. " +
+			"The witnesses name " + rival + " as the primary, not " + s.config.Member +
 			". If this persists, check `member` in agent.yaml"
 	}
 	if !slices.Contains(s.watchErrs, nil) {
@@ -228,7 +229,7 @@ func (t patroniTimeouts) findProblem() Problem {
 		return Problem{}
 	}
 	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. "+
-		"The cause is that Patroni's lease is too short. Raise Patroni's `ttl` from %g to at least %g", ttl, least)}
+		"To prevent that, raise Patroni's `ttl` from %g to at least %g", ttl, least)}
 }
 
 // watchWitness follows the cluster on one witness with long polls, until a request fails.

@@ -73,7 +73,7 @@ func (b *clusterBody) findMember(name string) *memberSpec {
 // findMismatch returns a problem if an entry of virtual_ips, which implies the given kind of
 // cluster, does not match the configuration of the witnesses.
 func (b *clusterBody) findMismatch(config Config, kind string) Problem {
-	const impact = "the virtual IP cannot follow the primary. "
+	const impact = "the virtual IP cannot follow the primary. Cluster "
 	if b.Cluster.Kind != kind {
 		fix := "Add the cluster to `leases` in agent.yaml"
 		switch b.Cluster.Kind {
@@ -105,7 +105,8 @@ func (b *clusterBody) lowestVotingMember() string {
 
 func newWitnessProblem(err error) Problem {
 	return newProblem("the virtual IP may not follow a failover, because the witnesses cannot be queried. "+
-		"Check the network and the cluster's name in agent.yaml. The agent's credential needs the role `viewer`", err)
+		"Check that the witnesses are reachable, that the cluster's name in agent.yaml is correct, and that the "+
+		"agent's account has the role `viewer`", err)
 }
 
 // startPolling calls poll in a new goroutine until ctx is done, with a pause after each call.

@@ -44,8 +44,10 @@ var Metrics = [...]Metric{
 	MetricRoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, codesPerDoubling},
 	MetricConnect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, codesPerDoubling},
 	MetricCheck:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, codesPerDoubling},
-	MetricLag:       {"lag", "bytes", "the replication lag of", 10_000, 1, 256 << 10, codesPerDoubling},
-	MetricRenewal:   {"renewal", "seconds", "the lease renewal interval of", 10_000, 1e-5, 1, codesPerDoubling / 2},
+	MetricLag:       {"lag", "bytes", "the replication lag of cluster", 10_000, 1, 256 << 10, codesPerDoubling},
+	MetricRenewal: {
+		"renewal", "seconds", "the lease renewal interval of cluster", 10_000, 1e-5, 1, codesPerDoubling / 2,
+	},
 }
 
 // codesPerDoubling sets the resolution of stored values. A value is stored as a one-byte code,

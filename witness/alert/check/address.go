@@ -57,7 +57,7 @@ func (c *Checker) CheckAddress(
 		return newAddressResult(api.AddressUnknown, err, "the witness has no route to %s", address)
 	case source == address:
 		return newAddressResult(api.AddressUnknown, nil,
-			"the check was skipped, because %s is on the witness's own host", address)
+			"the check was skipped, because the address %s is assigned to the witness's own host", address)
 	}
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
@@ -138,8 +138,8 @@ func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		failure, problem = api.FailureRefused, "refuses connections"
 	}
-	result := newAddressResult(api.AddressFailed, err, "port %s at this address %s. However, a direct connection to "+
-		"the primary %s works",
+	result := newAddressResult(api.AddressFailed, err, "port %s at the service address %s. "+
+		"The primary %s is reachable at its host's own address",
 		p.port, problem, p.primary.Name)
 	result.Failure = failure
 	return result
@@ -183,11 +183,11 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 				"`endpoints`, add an entry with `driver: redis`, `cluster: %s` and the password (see "+
 				"docs/guides/measuring.md)", p.port, p.cluster.Name)
 	}
-	fix := "Configure an endpoint or a health check with the database's credentials. " +
+	fix := "Add the database's credentials to an entry under `endpoints` or to a health check. " +
 		"The witness needs them to identify the server"
 	if p.cluster.Traits().PatroniAPI {
 		fix = "To let the witness identify the server, make Patroni's REST API listen on this address. " +
-			"Alternatively, configure a PostgreSQL endpoint or health check"
+			"Alternatively, add PostgreSQL credentials to an entry under `endpoints` or to a health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,
 		"port %s accepts connections, but the server could not be identified. %s", p.port, fix)

@@ -141,7 +141,7 @@ func evaluateBackups(reports []agentReport, maxAge time.Duration, now time.Time,
 	case result.LastBackupAt == 0:
 		return noBackupErr
 	case newestAge > maxAge:
-		return fmt.Errorf("%s. The check's `max_age` is %s", result.Text, textutil.FormatAge(maxAge))
+		return fmt.Errorf("%s. A backup must be at most %s old (`max_age`)", result.Text, textutil.FormatAge(maxAge))
 	}
 	return nil
 }

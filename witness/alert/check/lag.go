@@ -135,14 +135,14 @@ func (s *standbyLag) checkLimits(limits lagLimits) (kind, text string) {
 		return alert.LagHigh, " (the limit is " + textutil.FormatAge(limits.delay) + ")"
 	}
 	if timeLeft, soon := s.bytes.timeToReach(float64(limits.bytes)); soon {
-		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %d bytes in %s",
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed its limit (%d bytes) in %s",
 			limits.bytes, textutil.FormatAge(timeLeft))
 	}
 	// The delay is accurate only to one reporting interval, which is too coarse to compute its own
 	// growth rate. It is assumed to grow in proportion to the bytes.
 	bytesAtDelayLimit := float64(s.bytes.current) * float64(limits.delay) / float64(max(s.delay, 1))
 	if timeLeft, soon := s.bytes.timeToReach(bytesAtDelayLimit); soon {
-		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %s in %s",
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed its limit (%s) in %s",
 			textutil.FormatAge(limits.delay), textutil.FormatAge(timeLeft))
 	}
 	return "", ""

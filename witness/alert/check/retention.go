@@ -118,11 +118,12 @@ func (r retention) describe(now time.Time) string {
 		textutil.FormatDays(now.Sub(r.oldestAt)), textutil.FormatDays(r.required))
 	switch r.status {
 	case api.RetentionYoung:
-		return text + ". This is expected, because the repository is new and no backup has expired yet"
+		return text + ". The shortfall is expected, because the repository is new and no backup has expired yet"
 	case api.RetentionExpiresEarly:
 		return text + ". Older backups have expired too early, so check the backup tool's retention policy"
 	case api.RetentionShort:
-		return text + ". The cause is unknown: either the backup repository is new, or older backups have expired"
+		return text + ". The cause of the shortfall is unknown. " +
+			"Either the backup repository is new, or older backups have expired"
 	}
 	return text
 }
@@ -173,7 +174,7 @@ func (c *Checker) retentionConditions(s *witness.State) (out []alert.Condition) 
 		if r := evaluate(name); r.status == api.RetentionExpiresEarly {
 			// The text has no age, because each change of the text is written to the Raft log.
 			condition := alert.NewCondition(alert.BackupRetentionShort, name,
-				"the backups of %s do not cover the retention period. The cluster's tier requires %s. Older "+
+				"the backups of cluster %s do not cover the retention period. The cluster's tier requires %s. Older "+
 					"backups have expired too early",
 				name, textutil.FormatDays(r.required))
 			condition.NextSteps = []api.Remedy{{Command: "witnessctl cluster backups " + name}}

@@ -309,7 +309,7 @@ func fenceDeviceConditions(v witness.View, name string) []alert.Condition {
 			}
 		}
 		c = withSteps(alert.NewCondition(alert.Unfenceable, name,
-			"%s cannot be fenced. Its fence devices failed the check on every witness that tried them. Cause: %s",
+			"%s cannot be fenced. No witness was able to use its fence devices. Cause: %s",
 			name, strings.Join(failures, "; ")),
 			api.Remedy{
 				Text:    "fix the fence device or its configuration, and test it again:",

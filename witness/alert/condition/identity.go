@@ -35,7 +35,8 @@ func identityConditions(v witness.View, c *cluster.Cluster) (out []alert.Conditi
 	// the primary, until that primary is known to have stopped.
 	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {
 		out = append(out, alert.NewCondition(alert.WeakIdentity, c.Name,
-			"a member of %s could be mistaken for another member: %s", c.Name, textutil.JoinFirst(weaknesses, 4)))
+			"the witnesses could mistake one member of cluster %s for "+
+				"another: %s", c.Name, textutil.JoinFirst(weaknesses, 4)))
 	}
 	return out
 }

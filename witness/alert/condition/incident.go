@@ -38,7 +38,7 @@ var availabilityKinds = append([]string{alert.SiteDown, alert.NoQuorum, alert.No
 var hostFailureTitles = map[string]string{
 	api.HostUnreachable: "is unreachable",
 	api.HostFenced:      "is fenced",
-	api.HostFenceLost:   "was fenced, but may be able to write again",
+	api.HostFenceLost:   "was fenced, but may be able to write to Ceph again",
 }
 
 // Incident is a group of current conditions that have one cause. Unlike an alert, an incident is

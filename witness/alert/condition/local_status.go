@@ -186,8 +186,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 		c.Witness = node
 		switch {
 		case u.Owner != "":
-			c.Text += " used by " + u.Owner + ". Requests over this quota are rejected, " +
-				"but other clients are not affected"
+			c.Text += " used by " + u.Owner + ". When the quota is full, only that client's requests are rejected"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "stop the client that is filling its quota. " +
@@ -215,7 +214,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s allowed connections. "+
+			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s connection slots. "+
 				"Configured hosts and known clients are not affected, because they have a separate limit",
 				u.Port, amount)
 			c.NextSteps = []api.Remedy{
@@ -240,8 +239,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				"because more clients connect to this witness when another witness fails"
 			c.NextSteps = []api.Remedy{
 				{
-					Text: "give the witness more memory and a higher open-file limit. " +
-						"Alternatively, raise `etcd.max_connections` in witnessd.yaml. Then restart the witness:",
+					Text: "raise the connection limit. Either set `etcd.max_connections` in witnessd.yaml, or give " +
+						"the witness more memory and a higher open-file limit. In both cases, restart the witness:",
 					Host:    node,
 					Command: "systemctl restart witnessd",
 				},

@@ -56,7 +56,7 @@ func executionConditions(v witness.View) (out []alert.Condition) {
 				e.ID, e.Plan, approvalSteps[0]),
 				api.Remedy{Text: "review the execution:", Command: showCommand()},
 				api.Remedy{
-					Text:    "approve the step (or deny it instead):",
+					Text:    "approve the step (to deny it, replace `approve` with `deny`):",
 					Command: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID),
 				})
 			out = append(out, withClusters(s, e.Clusters(), c))

@@ -107,12 +107,12 @@ func (s *smtpSession) start() *webhook.Failure {
 		name = addressLiteral(conn.LocalAddr())
 	}
 	greet := func() error { return s.smtp.Hello(name) }
-	if f := s.runExchange("EHLO "+name+" (see the ehlo setting)", greet); f != nil {
+	if f := s.runExchange("EHLO "+name+" (the `ehlo` setting changes this name)", greet); f != nil {
 		return f
 	}
 	if s.server.Scheme == "smtp" && !s.cleartext {
 		startTLS := func() error { return s.smtp.StartTLS(tlsConfigFor(s.client, host)) }
-		if f := s.runExchange("STARTTLS (see the plaintext setting)", startTLS); f != nil {
+		if f := s.runExchange("STARTTLS (required unless `plaintext` is set)", startTLS); f != nil {
 			return f
 		}
 	}

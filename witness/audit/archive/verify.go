@@ -295,7 +295,8 @@ func (v *verifier) verifyTrailer(trailer *Trailer) {
 		v.recordError("the header line is missing from the top of the file")
 	case public == nil:
 	case !trailer.isSignedBy(public):
-		v.recordError("the end record of the export has no valid signature of witness %s", trailer.Witness)
+		v.recordError("the end record (the last line of the export) has no valid signature of witness %s",
+			trailer.Witness)
 	case !trailer.matchesChain(c):
 		v.recordError("events were removed or changed after the export. "+
 			"Witness %s signed events %d to %d, but the file has events %d to %d",

@@ -38,7 +38,8 @@ func (w *worker) run(ctx context.Context) {
 			w.failingSince = time.Now()
 			pause = w.timing.retry
 			w.Log.Warn(
-				"cannot send events to an audit collector. The witness will keep retrying",
+				"cannot send events to an audit collector. "+
+					"The witness will keep retrying unless the collector is removed",
 				"collector", w.spec.Name, "err", err,
 			)
 		}

@@ -147,7 +147,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 	oldDevice := top.firstChild("quorum").firstChild("device")
 	if oldDeviceHost := oldDevice.firstChild("net").values["host"]; oldDeviceHost != "" {
 		out.Notes = append(out.Notes,
-			"the witnesses replace the quorum device at "+oldDeviceHost+
+			"the witnesses will replace the quorum device at "+oldDeviceHost+
 				". The certificates for the old quorum device are kept on the nodes as a backup")
 	}
 	return out, errors.Join(errs...)

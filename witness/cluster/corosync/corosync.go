@@ -138,7 +138,8 @@ func (Kind) IsIdle(cluster.View, *cluster.Cluster) bool { return false }
 // EvaluateSwitchover refuses every switchover, because Pacemaker moves the resources.
 func (Kind) EvaluateSwitchover(q *cluster.RequestEvaluator, c *cluster.Cluster) {
 	q.Decide("switchover.kind",
-		fmt.Sprintf("cannot switch over %s, because Pacemaker manages its resources. Use `crm_resource --move` instead",
+		fmt.Sprintf("cannot switch over cluster %s, because Pacemaker manages its resources. "+
+			"Use `crm_resource --move` instead",
 			c.Name)).Refuse = true
 }
 
@@ -206,7 +207,7 @@ func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member
 // never expire: a failover needs an operator's confirmation. It returns "" for other clusters.
 func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
 	if k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm) {
-		return "a failed node keeps the quorum device's vote until an operator confirms that it is off"
+		return "a failed node would keep the quorum device's vote until an operator confirms that it is off"
 	}
 	return ""
 }

@@ -79,7 +79,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 	switch quorum.Phase {
 	case PhaseIdle:
 		eval.Conclude("vote.connected",
-			"no node of %s is connected to the quorum device, so no node gets the device's vote%s",
+			"no node of cluster %s is connected to the quorum device, so no node gets the device's vote%s",
 			c.Name, describeLastVote(c))
 	case PhaseWaiting:
 		why := "the connected nodes still disagree about which nodes are in each partition"
@@ -89,7 +89,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 			}
 		}
 		eval.Conclude("vote.stable",
-			"the quorum device has not decided yet which partition of %s gets its vote. Reason: %s%s",
+			"the quorum device has not decided yet which partition of cluster %s gets its vote. Reason: %s%s",
 			c.Name, why, describeLastVote(c))
 	case PhaseNACK:
 		explainWithdrawal(eval)
@@ -204,15 +204,18 @@ func evaluateProactiveFencing(eval *cluster.Evaluator) {
 	policy := fencingPolicy(c.Spec)
 	switch policy {
 	case cluster.FencingOff:
-		eval.AddFinding("fence.policy", health.No, "fencing=off", "the witnesses never power a node of "+c.Name+" off")
+		eval.AddFinding("fence.policy", health.No, "fencing=off",
+			"the witnesses never power off a node of cluster "+c.Name)
 		return
 	case cluster.FencingOnRequest:
 		eval.AddFinding("fence.policy", health.No, "fencing=on-request",
-			"a node of "+c.Name+" is fenced only at the request of the partition that has the quorum device's vote")
+			"a node of cluster "+c.Name+
+				" is fenced only at the request of the partition that has the quorum device's vote")
 		return
 	}
 	eval.AddFinding("fence.policy", health.Yes, "fencing=proactive",
-		"a node of "+c.Name+" is fenced automatically when it loses the quorum device's vote to another partition")
+		"a node of cluster "+c.Name+
+			" is fenced automatically when it loses the quorum device's vote to another partition")
 	// The losing node may be the only one that can run the service, and it may regain quorum.
 	eligible, failing := QuorumOf(c).countEligibleNodes()
 	if eligible == 0 && len(failing) > 0 && len(nodesToFence(c)) > 0 {
@@ -254,7 +257,7 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	}
 	executor := cluster.ExecutorFor(eval.View, hostName, node.FenceAttempts)
 	rule, why := "vote.loser", fmt.Sprintf("%[5]s is being fenced. "+
-		"Node %[1]s of %[2]s lost the quorum device's vote to %[3]s (epoch %[4]d)",
+		"Node %[1]s of cluster %[2]s lost the quorum device's vote to %[3]s (epoch %[4]d)",
 		name, c.Name, c.Primary, node.LostVoteEpoch, hostName)
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
@@ -396,9 +399,9 @@ func (Kind) CheckFenceNeeded(c *cluster.Cluster, host string) error {
 func (Kind) EvaluatePowerOff(eval *cluster.RequestEvaluator, c *cluster.Cluster, member string) bool {
 	host, target := eval.Request.Host, c.Spec.Member(member)
 	allowed := fencingPolicy(c.Spec) != cluster.FencingOff
-	text := "the fencing policy of " + c.Name + " allows a power-off"
+	text := "the fencing policy of cluster " + c.Name + " allows a power-off"
 	if !allowed {
-		text = fmt.Sprintf("%s has `fencing: off`, so the witnesses do not power its nodes off", c.Name)
+		text = fmt.Sprintf("cluster %s has `fencing: off`, so the witnesses do not power its nodes off", c.Name)
 	}
 	policyFinding := health.Finding{
 		Rule: "fence.policy", Verdict: health.VerdictOf(allowed), Inputs: "fencing=" + fencingPolicy(c.Spec),
@@ -432,7 +435,7 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 			"That node is in the partition (%[2]s) that has the quorum device's vote",
 			member, c.Primary, c.Name)
 	case isProtected:
-		text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. "+
+		text = fmt.Sprintf("powering off %[1]s could leave cluster %[2]s without quorum. "+
 			"That node is about to receive the quorum device's vote",
 			member, c.Name)
 	}
@@ -445,7 +448,7 @@ func (Kind) HasVote(s *cluster.Registry, c *cluster.Cluster, host string) (bool,
 	member := c.Spec.Member(s.Placements[host].Member)
 	switch {
 	case member != nil && slices.Contains(QuorumOf(c).Partition, member.NodeID):
-		return true, fmt.Sprintf("%s is in the partition of %s that has the quorum device's vote (epoch %d)",
+		return true, fmt.Sprintf("%s is in the partition of cluster %s that has the quorum device's vote (epoch %d)",
 			member.Name, c.Name, c.Epoch)
 	case c.Primary == "":
 		return false, "no partition has the quorum device's vote"

@@ -40,31 +40,31 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case awaitsFencing:
 		return lostHealth
 	case len(quorum.ConnectedNodes()) == 0 || c.Primary == "":
-		return health.New(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
+		return health.New(c.Name, health.CauseNoVote, "", "the quorum device is not voting in cluster %s, because %s",
+			c.Name, why)
 	case quorum.Phase == PhaseWaiting:
 		return health.New(c.Name, health.CauseMembershipUnstable, "", "%s", v.Evaluate(c.Name).Summary)
 	case len(unconfigured) > 0:
 		return unconfiguredHealth(c, unconfigured)
 	case !toleratesNodeLoss(c):
 		return health.New(c.Name, health.CauseNoVote, "",
-			"%[2]s would lose quorum if one more node failed. Current state: the quorum device votes for %[1]s",
+			"cluster %[2]s would lose quorum if one more node failed. Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
-			"no node of %[2]s would be able to take over. The qdevice heuristics fail on %[3]s. "+
+			"no node of cluster %[2]s would be able to take over. The qdevice heuristics fail on %[3]s. "+
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name, nodeNames(c.Spec, failing))
 		h.NextSteps = []api.Remedy{{
-			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
+			Text: "if the node is in standby, in maintenance mode or banned in Pacemaker, undo that. " +
 				"To see the heuristics commands, run:",
 			Host: NodeHost(c.Spec, failing[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
 		}}
 		return h
 	case needsOperatorToMoveVote(v, c):
 		h := health.New(c.Name, health.CauseVoteNotTransferable, "",
-			"%[2]s would need a manual failover if a node failed. "+
-				"The remaining nodes would have no quorum until an operator fenced the failed node. "+
-				"Current state: the quorum device votes for %[1]s",
+			"cluster %[2]s would need a manual failover if a node failed. The remaining nodes would have no quorum "+
+				"until an operator fenced the failed node. Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 		h.NextSteps = []api.Remedy{
 			{Text: "to make failover automatic, choose one of three options. " +
@@ -76,7 +76,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.New(c.Name, health.CauseUnfenced, "",
-			"the witnesses will not fence a failed node. %[2]s has `fencing: off`. "+
+			"the witnesses will not fence a failed node. Cluster %[2]s has `fencing: off`. "+
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 	}
@@ -154,11 +154,11 @@ func CheckVoting(c *cluster.Cluster) error {
 	}
 	switch {
 	case len(disconnected) == len(c.Spec.Members):
-		return errors.New("no node is connected")
+		return errors.New("no node is connected to the witnesses")
 	case len(disconnected) > 0:
 		return fmt.Errorf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
-		return errors.New("no partition has the vote")
+		return errors.New("no partition has won the vote")
 	}
 	return nil
 }

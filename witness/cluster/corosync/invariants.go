@@ -19,7 +19,7 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	quorum := QuorumOf(c)
 	if (c.Primary != "") != (len(quorum.Partition) > 0) {
 		out = append(out,
-			fmt.Sprintf("the quorum device of %s is recorded as voting for %q, "+
+			fmt.Sprintf("the quorum device of cluster %s is recorded as voting for %q, "+
 				"but the partition with the vote is %v", c.Name, c.Primary, quorum.Partition))
 	}
 	for i := range quorum.Nodes {
@@ -30,7 +30,7 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 			if node.MayCountACK != (node.SessionEnd != nil) {
 				out = append(out,
 					fmt.Sprintf(
-						"node %d of %s is disconnected, and the expiry record of its vote is inconsistent. "+
+						"node %d of cluster %s is disconnected, and the expiry record of its vote is inconsistent. "+
 							"The node may still use the vote: %t",
 						node.ID, c.Name, node.MayCountACK,
 					))
@@ -38,13 +38,13 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 			continue
 		}
 		if node.Session.Vote == vote.ACK && !node.MayCountACK {
-			out = append(out, fmt.Sprintf("node %d of %s has an ACK (the quorum device's vote) that the witnesses "+
-				"are not tracking", node.ID, c.Name))
+			out = append(out, fmt.Sprintf("node %d of cluster %s has an ACK (the quorum device's vote) that the "+
+				"witnesses are not tracking", node.ID, c.Name))
 		}
 		wasGivenACK := quorum.Phase == PhaseACK && node.Session.WantedVote == vote.ACK
 		if wasGivenACK && !slices.Contains(quorum.Partition, node.ID) {
 			out = append(out,
-				fmt.Sprintf("node %d of %s has an ACK (the quorum device's vote), "+
+				fmt.Sprintf("node %d of cluster %s has an ACK (the quorum device's vote), "+
 					"but is outside the partition %v", node.ID, c.Name, quorum.Partition))
 		}
 	}
@@ -71,11 +71,11 @@ func (Kind) CheckStep(old, next *cluster.Cluster) error {
 		for j := range QuorumOf(next).Nodes {
 			other := &QuorumOf(next).Nodes[j]
 			if other.MayCountACK && (other.Session == nil || other.Session.Vote != vote.ACK) {
-				return fmt.Errorf("node %d of %s is sent an ACK while node %d may still use an earlier ACK", node.ID,
-					next.Name, other.ID)
+				return fmt.Errorf("node %d of cluster %s is sent an ACK while node %d may still use an earlier ACK",
+					node.ID, next.Name, other.ID)
 			}
 			if other.awaitsNACKAnswer() {
-				return fmt.Errorf("node %d of %s is sent an ACK before node %d has answered its NACK",
+				return fmt.Errorf("node %d of cluster %s is sent an ACK before node %d has answered its NACK",
 					node.ID, next.Name, other.ID)
 			}
 		}

@@ -223,8 +223,8 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 	return api.SelfFencing{
 		Armed:   true,
 		Seconds: wait.Seconds(),
-		Reason: fmt.Sprintf("SBD resets %s within %s after the node loses the quorum device's "+
-			"vote", NodeName(c.Spec, id),
+		Reason: fmt.Sprintf("SBD would reset %s within %s if the node lost the quorum device's vote",
+			NodeName(c.Spec, id),
 			textutil.FormatAge(wait)),
 	}
 }

@@ -56,7 +56,7 @@ func applyInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	if old == nil && len(quorum.Nodes) >= MaxQuorumNodes {
 		return QnetdReply{
 			SessionGone: true,
-			Reason:      fmt.Sprintf("%s already has the maximum of %d nodes", c.Name, len(quorum.Nodes)),
+			Reason:      fmt.Sprintf("cluster %s already has the maximum of %d nodes", c.Name, len(quorum.Nodes)),
 		}
 	}
 	node := quorum.ensureNode(op.Node)
@@ -72,8 +72,9 @@ func applyInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	if node.Session != nil && !authorizeTakeover(tx, c, node, op) {
 		tx.Put(c, false)
 		return QnetdReply{
-			Code:   qnetdDuplicateNode,
-			Reason: fmt.Sprintf("node %d of %s is already connected from %s", node.ID, c.Name, node.Session.Addr),
+			Code: qnetdDuplicateNode,
+			Reason: fmt.Sprintf("node %d of cluster %s is already connected from %s",
+				node.ID, c.Name, node.Session.Addr),
 		}
 	}
 	if node.Session == nil && (node.Left || !slices.Contains(quorum.Partition, node.ID)) {

@@ -38,14 +38,14 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		names = append(names, name)
 	}
 	h := health.New(c.Name, health.CauseUnconfiguredNode, "",
-		"the witnesses cannot fence some corosync nodes of %s. The following nodes vote in corosync, "+
+		"the witnesses cannot fence some corosync nodes of cluster %s. The following nodes vote in corosync, "+
 			"but are missing from the Quorate configuration: %s",
 		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
 		Text: fmt.Sprintf(
-			"add each node to the configuration of %[2]s, as a host and as a member. A member looks like {name: "+
-				"NAME, host: HOST, node_id: %[1]d}. If a node is retired, remove it from corosync.conf instead. "+
-				"Then apply the file:",
+			"add each node to the configuration of cluster %[2]s, as a host and as a member. "+
+				"A member looks like {name: NAME, host: HOST, node_id: %[1]d}. If a node is retired, "+
+				"remove it from corosync.conf instead. Then apply the file:",
 			ids[0], c.Name,
 		),
 		Command: "witnessctl apply -f FILE",

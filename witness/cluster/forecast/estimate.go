@@ -39,7 +39,7 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 			caveat = ". A failover can take longer if the failed host hangs instead of closing its connections"
 		}
 		f.addFinding("forecast.time", "took="+strings.Join(each, ","),
-			"the time is the median of recent failovers of the same kind%s", caveat)
+			"the failover time is the median of recent failovers of the same kind%s", caveat)
 	case t.original.Traits().SinglePrimary:
 		took += t.promotion
 		detected := textutil.FormatAge(t.leaseLostAfter)
@@ -52,7 +52,8 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 			textutil.FormatAge(powerOff))
 	default:
 		f.addFinding("forecast.time", "",
-			"the time is estimated from the heartbeat interval of the quorum device. Recovery can take longer, "+
+			"the failover time is estimated from the heartbeat interval of the quorum device. "+
+				"Recovery can take longer, "+
 				"because corosync must agree on a new cluster membership before Pacemaker moves resources")
 	}
 	if backlog := t.model.applyLag(t); backlog > 0 {

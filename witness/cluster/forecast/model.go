@@ -79,7 +79,7 @@ func (defaultModel) checkCanCommit(*Predictor, *cluster.Failure, string) error {
 func (defaultModel) appendProfile(*Predictor, []byte) ([]byte, bool)           { return nil, false }
 
 func (defaultModel) checkRunsWithoutWitnesses(*Predictor, *cluster.Failure) error {
-	return errors.New("the primary steps down when it cannot renew its lease")
+	return errors.New("the primary would step down, because it would be unable to renew its lease")
 }
 
 // scheduleFailure assumes that the primary's host fails halfway between two lease renewals. It

@@ -115,14 +115,15 @@ func (leaseModel) lossLimit(p *Predictor) time.Duration {
 func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error {
 	switch status := lease.FailsafeStatusOf(p.cluster); {
 	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) > 0:
-		return fmt.Errorf("writes stop, because the remaining member needs the witnesses' permission to continue "+
-			"without %s", f.Hosts[0])
+		return fmt.Errorf("writes would stop, "+
+			"because the remaining member needs the witnesses' permission to continue without %s", f.Hosts[0])
 	case p.cluster.Settings.Pause, lease.IsMultiPrimary(p.cluster):
 		return nil
 	case !status.Available:
-		return errors.New("the primary stops, because failsafe mode is unavailable: " + status.Reason)
+		return errors.New("the primary would stop, because failsafe mode is unavailable: " + status.Reason)
 	case len(f.Hosts) > 0:
-		return fmt.Errorf("the primary stops, because failsafe mode requires a response from %s, which would be down",
+		return fmt.Errorf("the primary would stop, because failsafe mode requires a response from %s, "+
+			"which would be down",
 			f.Hosts[0])
 	}
 	return nil

@@ -107,13 +107,13 @@ func (patroniModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) 
 	case p.cluster.Settings.Pause:
 		return nil
 	case !keys.Settings.Failsafe:
-		return errors.New("the primary steps down, because Patroni's failsafe_mode is off")
+		return errors.New("the primary would step down, because Patroni's failsafe_mode is off")
 	case !keys.Failsafe[p.cluster.Primary]:
-		return errors.New("the primary steps down, because it has not written Patroni's /failsafe key yet")
+		return errors.New("the primary would step down, because it has not written Patroni's /failsafe key yet")
 	}
 	for _, m := range p.cluster.Spec.Members {
 		if keys.Failsafe[m.Name] && !p.survives(f, m.Name) {
-			return fmt.Errorf("the primary steps down, because failsafe_mode requires a response from %s, "+
+			return fmt.Errorf("the primary would step down, because failsafe_mode requires a response from %s, "+
 				"which would be down", m.Name)
 		}
 	}

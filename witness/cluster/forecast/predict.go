@@ -112,7 +112,7 @@ func (p *Predictor) predictCertainFailure(f *cluster.Failure) Effect {
 	hasPrimary := !c.LacksLivePrimary() && (c.PrimaryHost != "" || !c.Traits().SinglePrimary)
 	switch {
 	case len(f.Hosts) > 0 && len(f.Hosts) == len(c.Spec.Members):
-		effect := newEffect(OutcomeStops, CauseAllMembersLost, "no member of %s would be left", c.Name)
+		effect := newEffect(OutcomeStops, CauseAllMembersLost, "no member of cluster %s would be left", c.Name)
 		effect.DataLoss = UnknownDataLoss()
 		return effect
 	case p.view.NoQuorumFor > 0 || current.Cause == health.CauseNoPrimaryYet:
@@ -177,8 +177,8 @@ func (p *Predictor) predictReplicaLoss(f *cluster.Failure) Effect {
 			c.Primary, strings.Join(f.Hosts, " and "))
 	case c.Settings.Pause:
 		return unknownEffect(CauseUnknownState,
-			"commits might keep waiting for the lost synchronous standby. "+
-				"The cluster is in maintenance mode, so that standby might not be replaced automatically")
+			"commits might keep waiting for the failed synchronous standby. The cluster is in maintenance mode, "+
+				"so that standby might not be replaced automatically")
 	}
 	effect := newEffect(OutcomePauses, CauseSyncStandbyLost,
 		"commits would wait until %s stops using the failed standby for synchronous replication", c.Primary)

@@ -83,8 +83,8 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 			"lease %q does not exist. Configure a cluster with that name and `kind: lease`", m.Lease)
 	case c.Spec.Member(m.Member) == nil:
 		return nil, entry.Errorf(entry.CodeNotFound,
-			"%q is not a configured member of %s. Run `witnessctl cluster show %[2]s` to list the members", m.Member,
-			c.Name)
+			"%q is not a configured member of cluster %s. Run `witnessctl cluster show %[2]s` to list the members",
+			m.Member, c.Name)
 	}
 	return c, nil
 }

@@ -138,8 +138,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 	// until self-fencing would have stopped the old boot, and makes a power-off unnecessary.
 	if awaitsReleaseAfterReboot(s, c, now) {
 		wait(api.RuleLeaseDeferred,
-			"%s has rebooted and does not need to be fenced. The lease of %s will be released shortly", pending.Host,
-			c.Name)
+			"%s has rebooted and does not need to be fenced. The lease of cluster %s will be released shortly",
+			pending.Host, c.Name)
 		return
 	}
 	if !passesPowerOffRules(eval) {
@@ -319,7 +319,7 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
 				Text: fmt.Sprintf("fencing of %[1]s is blocked, because the host also runs the healthy primary of "+
-					"%[2]s. Cluster %[2]s would be unable to fail over, because %[3]s",
+					"%[2]s. Cluster %[2]s would be unable to fail over. Reason: %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}

@@ -56,8 +56,8 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 			c.Primary, state.SelfFencingTimeout)
 	case c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		assumed.Available = true
-		assumed.Reason = fmt.Sprintf("%s is assumed to stop before its lease expires, "+
-			"but the witnesses do not verify this", c.Primary)
+		assumed.Reason = fmt.Sprintf("%s is assumed to stop before its lease expires. "+
+			"The witnesses do not verify this assumption", c.Primary)
 	case c.Spec.SelfFencing == string(api.SelfFencingSoftware):
 		assumed.Reason = c.Primary + " does not report any self-fencing"
 	default:

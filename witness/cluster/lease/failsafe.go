@@ -217,9 +217,9 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. In failsafe mode, %[1]s keeps "+
-			"running while it can reach its replicas. "+
-			"This still applies to the replicas that were removed from the configuration",
+		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. In failsafe mode, "+
+			"%[1]s keeps running while it can reach its replicas. Its replicas were removed from the configuration, "+
+			"but may still be responding to it",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
@@ -380,6 +380,6 @@ func FailsafeStatusOf(c *cluster.Cluster) FailsafeStatus {
 	}
 	return FailsafeStatus{
 		Available: true,
-		Reason:    c.Primary + " can reach every replica, and keeps running if the witnesses fail",
+		Reason:    c.Primary + " can reach every replica, and would keep running if the witnesses failed",
 	}
 }

@@ -69,7 +69,7 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	eval.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
 	if !passesFastFailoverRules(eval) {
 		eval.Conclude(eval.Verdict.DecisiveRule,
-			"%s appears to be down, but fencing waits until its lease expires: %s", name,
+			"%s appears to be down, but fencing waits until the primary's lease expires. Reason: %s", name,
 			eval.Verdict.Summary)
 		return
 	}
@@ -143,7 +143,7 @@ func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Find
 		}
 		allowed := s.UsesFastFailover(other.Spec) && Kind{}.UsesFenceDevices(other.Spec)
 		if other != c && !allowed {
-			text := fmt.Sprintf("%s also runs the primary of %s, which does not use fast failover",
+			text := fmt.Sprintf("%s also runs the primary of cluster %s, which does not use fast failover",
 				c.PrimaryHost, other.Name)
 			return false, health.Finding{Rule: "fast.policy", Verdict: health.No, Text: text}
 		}

@@ -374,13 +374,14 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 	reportedAfterEpoch := c.LacksLivePrimary() && other.Report.After == c.Epoch
 	isPositionKnown := len(otherPosition) > 0 && (other.Session != 0 || reportedAfterEpoch)
 	if !isPositionKnown {
-		return errors.New(other.Member + " has not reported its position, " +
+		return errors.New(other.Member + " has not reported its replication position, " +
 			"and may have an acknowledged write that no other replica has")
 	}
 
 	isOtherAhead := other.Report.hasAllDataOf(&candidate.Report) && !candidate.Report.hasAllDataOf(&other.Report)
 	if c.LacksLivePrimary() && isOtherAhead {
-		return fmt.Errorf("its replication position is %s, but %s is at %s", position, other.Member, otherPosition)
+		return fmt.Errorf("it is missing data. Its replication position is %s, but %s is at %s",
+			position, other.Member, otherPosition)
 	}
 	return nil
 }
@@ -542,7 +543,7 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 		if other.Report.Reason != "" {
 			detail = ": " + other.Report.Reason
 		}
-		return errors.New(otherSpec.Name + " has not reported its position" + detail)
+		return errors.New(otherSpec.Name + " has not reported its replication position" + detail)
 	}
 
 	// Rule 5: The member has all data of the other member. A member that is already running as the
@@ -550,7 +551,7 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	// member only needs to have the replica's histories.
 	mayBeReplicaOfMember := own.Primary && hasAllHistories(own.Position, other.Report.MinimalPosition())
 	if !own.hasAllDataOf(&other.Report) && !mayBeReplicaOfMember {
-		return fmt.Errorf("its replication position is %s, but %s is at %s",
+		return fmt.Errorf("it is missing data. Its replication position is %s, but %s is at %s",
 			own.Position, otherSpec.Name, other.Report.Position)
 	}
 	return nil
@@ -588,7 +589,7 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 	host := c.Spec.Member(member).Host
 	for _, grouped := range s.ColocationGroup(c) {
 		if grouped.Primary != "" && grouped.PrimaryHost != host {
-			return fmt.Errorf("the primary of %s is on %s. "+
+			return fmt.Errorf("the primary of cluster %s is on %s. "+
 				"Clusters in the same colocation group must have their primaries on one host",
 				grouped.Name, grouped.PrimaryHost)
 		}
@@ -618,8 +619,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"it cannot take over " + grouped.Name + " too. Both clusters are in one colocation group, " +
-				"so they must fail over to the same host. In " + grouped.Name + ", " + err.Error(),
+			"it cannot take over cluster " + grouped.Name + " too. Both clusters are in one colocation group, " +
+				"so they must fail over to the same host. In cluster " + grouped.Name + ", " + err.Error(),
 		)
 	}
 	return nil

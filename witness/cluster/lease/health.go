@@ -55,7 +55,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary,
 			report.Unchecked)
 	case !report.Primary || !report.Ready:
-		return newHealth(health.CausePrimaryUnhealthy, "%s has the lease of %s, but is not a healthy primary: %s",
+		return newHealth(health.CausePrimaryUnhealthy, "%s has the lease of cluster %s, "+
+			"but is not a healthy primary: %s",
 			c.Primary, c.Name,
 			textutil.OrDefault(report.Reason, "it does not accept writes yet"))
 	case report.WritesBlocked != "":

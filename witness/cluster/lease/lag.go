@@ -193,9 +193,10 @@ func checkNotStale(c *cluster.Cluster, replica *Replica) error {
 	cause := textutil.ReasonSuffix(replica.Report.LinkError)
 	switch {
 	case replica.Lag.Disconnected:
-		return fmt.Errorf("its replication link has been down for more than %s (max_lag_time)%s", limit, cause)
+		return fmt.Errorf("its replication link has been down for more than %s (the limit in `max_lag_time`)%s",
+			limit, cause)
 	case replica.Lag.Behind:
-		return fmt.Errorf("it is more than %s behind the primary (max_lag_time)%s", limit, cause)
+		return fmt.Errorf("it is more than %s behind the primary (the limit in `max_lag_time`)%s", limit, cause)
 	}
 	return nil
 }

@@ -21,8 +21,7 @@ func (Kind) CheckAdoption(s *cluster.Registry, spec *cluster.ClusterSpec) *entry
 	for key := range s.KV.WithPrefix(prefix) {
 		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {
 			return entry.Refusedf("config.leftover-keys",
-				"lease %s cannot be created, because the etcd key %s already "+
-					"exists. Choose another name, "+
+				"lease cluster %s cannot be created, because the etcd key %s already exists. Choose another name, "+
 					"or stop the program that writes the key and run `etcdctl del --prefix %s`",
 				spec.Name, textutil.TruncateName(key), prefix)
 		}

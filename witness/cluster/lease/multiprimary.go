@@ -61,9 +61,9 @@ func checkInPrimaryComponent(c *cluster.Cluster, member string) error {
 		}
 		return errors.New("it has the newest data, but has not bootstrapped the cluster yet")
 	case !state.IsPrimary():
-		return errors.New("it is not in the primary component")
+		return errors.New("it is not in Galera's primary component")
 	case state == api.ComponentAlone && peer.liveComponent().State == api.ComponentAlone:
-		return fmt.Errorf("this member and %s report separate primary components (split-brain)", peer.Member)
+		return fmt.Errorf("this member and %s report separate Galera primary components (split-brain)", peer.Member)
 	case state == api.ComponentAlone && !isCoPrimary(c, replica):
 		return errors.New("it lacks the cluster's newest data, and may have been bootstrapped without the " +
 			"witnesses. Stop its server")
@@ -81,7 +81,8 @@ func CheckSurvivesPeer(c *cluster.Cluster, member string) error {
 		return nil
 	}
 	if err := checkMayContinueAlone(c, replica); err != nil {
-		return fmt.Errorf("%s could not continue without the other member: %w", member, err)
+		return fmt.Errorf("%s would stop if the other member failed. The witnesses would not let it run alone, "+
+			"because %w", member, err)
 	}
 	return nil
 }
@@ -112,7 +113,7 @@ func addUnknownPositionSteps(builder *cluster.RemediationBuilder, members []stri
 			known = append(known, member)
 			continue
 		}
-		builder.AddStep("the position of "+member+" is unknown, so it may have the newest data. "+
+		builder.AddStep("the replication position of "+member+" is unknown, so it may have the newest data. "+
 			"Check whether its crash recovery has failed:",
 			c.Spec.Member(member).Host, "journalctl -u witness-agent -e")
 	}

@@ -257,8 +257,8 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 	for _, grouped := range s.ColocationGroup(c) {
 		if mustJoinPrimaryOf(s, c, grouped) {
 			return fmt.Errorf(
-				"the primary must move, because all primaries of a colocation group must share a host. The primary "+
-					"of %s is on %s",
+				"the primary must move, because all primaries of a colocation group must share a host. "+
+					"The primary of cluster %s is on %s",
 				grouped.Name, grouped.PrimaryHost,
 			)
 		}
@@ -270,8 +270,8 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 		err := checkEligible(s, grouped, grouped.Spec.MemberOn(c.PrimaryHost).Name)
 		if err != nil && slices.ContainsFunc(c.Spec.Members, canTakeOverGroup) {
 			return fmt.Errorf(
-				"the primary must move, because all primaries of a colocation group must share a host. The member of "+
-					"%s on %s cannot be promoted, because %s",
+				"the primary must move, because all primaries of a colocation group must share a host. "+
+					"The member of cluster %s on %s cannot be promoted, because %s",
 				grouped.Name, c.PrimaryHost, err,
 			)
 		}

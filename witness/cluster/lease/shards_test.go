@@ -110,13 +110,13 @@ func TestColocationGroupIsAddedToRunningLeases(t *testing.T) {
 func TestAGroupStaysTogether(t *testing.T) {
 	env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
 	env.MustApply(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
-	env.expectAcquire("one/b", ready, "the primary of two is on a. Clusters in the same colocation group")
+	env.expectAcquire("one/b", ready, "the primary of cluster two is on a. Clusters in the same colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
-	env.expectAcquire("two/a", ready, "it cannot take over one too. Both clusters are in one colocation group, "+
-		"so they must fail over to the same host. In one, it has crashed")
+	env.expectAcquire("two/a", ready, "it cannot take over cluster one too. Both clusters are in one colocation "+
+		"group, so they must fail over to the same host. In cluster one, it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
-	env.expectAcquire("one/a", ready, "the primary of two is on b. Clusters")
+	env.expectAcquire("one/a", ready, "the primary of cluster two is on b. Clusters")
 	env.expectAcquire("one/b", ready, "holds")
 
 	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})

@@ -176,9 +176,9 @@ func checkMayContinueAlone(c *cluster.Cluster, replica *Replica) error {
 		return fmt.Errorf("%s has the witnesses' deciding vote, "+
 			"so it may have committed writes without this member", vote.Owner)
 	case !vote.Verified:
-		return errors.New("the members have not yet reported that they form one primary component")
+		return errors.New("the members have not yet reported that they form one Galera primary component")
 	case !vote.isCurrent(replica.Report.Component):
-		return errors.New("it has not reported that it belongs to the newest primary component")
+		return errors.New("it has not reported that it belongs to the newest Galera primary component")
 	}
 	return nil
 }
@@ -191,9 +191,10 @@ func checkPeerInactive(c *cluster.Cluster, replica *Replica) error {
 	other := peer.liveComponent()
 	switch {
 	case other.State.IsPrimary():
-		return fmt.Errorf("it has not rejoined %s in the primary component yet", peer.Member)
+		return fmt.Errorf("it has not rejoined %s in Galera's primary component yet", peer.Member)
 	case other.State != api.ComponentInactive || other.Answers != replica.Report.Component.Claim:
-		return fmt.Errorf("%s has not reported its final position, and may be running or have newer data", peer.Member)
+		return fmt.Errorf("%s has not reported its final replication position, and may be running or have newer data",
+			peer.Member)
 	case other.Claim != "" && other.Claim == StateOf(c).Tiebreak.Claim:
 		return fmt.Errorf("%s is bootstrapping the cluster", peer.Member)
 	}
@@ -209,17 +210,19 @@ func checkBootstrap(c *cluster.Cluster, replica *Replica) error {
 	own, other := replica.Report.Component, peer.Report.Component
 	switch {
 	case own.History == "" || other.History == "":
-		return errors.New("the position of at least one member is unknown")
+		return errors.New("the replication position of at least one member is unknown")
 	case own.History != other.History:
 		return fmt.Errorf("its data cannot be compared with that of %s, which has another cluster UUID", peer.Member)
 	case own.Seqno < other.Seqno:
-		return fmt.Errorf("its position is %d, but %s is at %d", own.Seqno, peer.Member, other.Seqno)
+		return fmt.Errorf("it is missing data. Its Galera seqno is %d, but %s is at %d",
+			own.Seqno, peer.Member, other.Seqno)
 	case !vote.isCurrent(own):
-		return fmt.Errorf("it has lost data. The cluster had already reached %s:%d", vote.History, vote.Seqno)
+		return fmt.Errorf("it has lost data. The cluster had already reached the Galera position %s:%d",
+			vote.History, vote.Seqno)
 	case own.Seqno == other.Seqno && vote.Owner == peer.Member:
 		// A bootstrap command of that member's previous agent may still be running.
-		return fmt.Errorf("%s takes precedence, "+
-			"because it has the same data and the witnesses' deciding vote", peer.Member)
+		return fmt.Errorf("%s is preferred. Both members have the same data, "+
+			"but that member has the witnesses' deciding vote", peer.Member)
 	}
 	return nil
 }

@@ -52,7 +52,7 @@ func compareMembers(config *witness.Config, spec *cluster.ClusterSpec, snapshots
 	sourceNames := map[string]bool{}
 	for i, s := range snapshots {
 		if s == nil {
-			c.addUnknown("%s was not compared, because the agent on %s has sent no recent report",
+			c.addUnknown("the configuration of %s was not compared, because the agent on %s has sent no recent report",
 				spec.Members[i].Name, spec.Members[i].Host)
 			continue
 		}
@@ -87,11 +87,11 @@ func (c *comparison) listReadable(name string, snapshots []*snapshot) (readable 
 		member := c.spec.Members[i]
 		switch found, isConfigured := s.sources[name]; {
 		case !isConfigured:
-			c.addUnknown("%s of %s was not compared with the other members. "+
+			c.addUnknown("the %s configuration of %s was not compared with the other members. "+
 				"The agent.yaml on %s does not list it under `drift`",
 				name, member.Name, member.Host)
 		case found.err != "":
-			c.addUnknown("%s of %s was not compared, because %s", name, member.Name, found.err)
+			c.addUnknown("the %s configuration of %s was not compared, because %s", name, member.Name, found.err)
 		default:
 			readable = append(readable, memberSource{member.Name, s.keyID, found})
 		}
@@ -124,8 +124,8 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 		}
 	}
 	if skippedHashes {
-		c.addUnknown("some values of %s were not compared, because the agents hash them with different key files. "+
-			"Copy the same key file to all members", name)
+		c.addUnknown("some values of the %s configuration were not compared, "+
+			"because the agents hash them with different key files. Copy the same key file to all members", name)
 	}
 }
 

@@ -137,10 +137,10 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	}
 	eval.AddFinding("fast.agree", health.Yes, "", "two independent signals show that "+hostName+" is down")
 	if !watchesSignals(eval.View.State, c) {
-		eval.AddFinding("fast.policy", health.No, "fast_failover=off", "fast failover is off for "+c.Name)
+		eval.AddFinding("fast.policy", health.No, "fast_failover=off", "fast failover is off for cluster "+c.Name)
 		eval.Conclude("fast.policy",
-			"%s appears to be down. Fast failover is off for %s, so the witnesses wait for the primary's lease to "+
-				"expire",
+			"%s appears to be down. Fast failover is off for cluster %s, "+
+				"so the witnesses wait for the primary's lease to expire",
 			hostName,
 			c.Name)
 		return
@@ -243,7 +243,7 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, sessionsLost bool) {
 	c := eval.Cluster
 	hostName := c.PrimaryHost
-	eval.AddFinding("fast.policy", health.Yes, "fast_failover=on", "fast failover is on for "+c.Name)
+	eval.AddFinding("fast.policy", health.Yes, "fast_failover=on", "fast failover is on for cluster "+c.Name)
 	secondSignal := "its lease renewal is overdue"
 	if sessionsLost {
 		secondSignal = "it has lost its connections to the witnesses"
@@ -271,7 +271,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	default:
 		eval.Conclude(options.testedFinding.Rule,
-			"%s appears to be down, but the failover waits for its lease to expire: %s",
+			"%s appears to be down, but the failover waits for the primary's lease to expire. Reason: %s",
 			hostName, options.testedFinding.Text)
 	}
 }
@@ -416,8 +416,7 @@ func waitsForEvidence(eval *cluster.Evaluator) bool {
 	for _, evidence := range eval.View.State.Evidence(c) {
 		if evidence.Available {
 			eval.Conclude(cluster.EvidenceRule(evidence.Kind),
-				"%[2]s will fail over after a safety delay, although %[1]s is not confirmed off. Fencing is not "+
-					"required, because %[3]s",
+				"%[2]s will fail over after a safety delay, without confirmation that %[1]s is off. Reason: %[3]s",
 				c.PendingFence.Host, c.Name, evidence.Reason)
 			return true
 		}

@@ -42,11 +42,12 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 				"This risks split-brain if Patroni hangs during a network partition"},
 		}
 	case c.Settings.Pause:
-		status.Reason = "in maintenance mode, the primary keeps running without its lease"
+		status.Reason = "the cluster is in maintenance mode, " +
+			"so an expired lease does not show that the primary has stopped"
 	default:
 		status.Available = true
-		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires, "+
-			"but the witnesses do not verify this",
+		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires. "+
+			"The witnesses do not verify this assumption",
 			c.Primary)
 		if c.PendingFence != nil {
 			status.ReadyAt = timedEvidenceAt(s, c, 0)

@@ -34,7 +34,7 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 			"%s is configured, but no member has tried to become primary yet", c.Name)
 	}
 	eligible, ineligible := listCandidates(view, c)
-	since, cause := c.SettleUntil, "the witnesses were restored"
+	since, cause := c.SettleUntil, "the witnesses were restored from a backup"
 	if c.LastRelease != nil {
 		since, cause = c.LastRelease.At, c.LastRelease.Describe().String()
 	}

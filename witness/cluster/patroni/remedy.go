@@ -43,9 +43,8 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 			builder.AddConfirmOffStep(hostName)
 			return
 		}
-		builder.AddStep(fmt.Sprintf("fix the fence device of %[2]s. "+
-			"You cannot confirm manually that the host is off, "+
-			"because the `accepted_evidence` setting of %[1]s does not allow that. "+
+		builder.AddStep(fmt.Sprintf("fix the fence device of %[2]s. You cannot confirm manually that the host is "+
+			"off, because the `accepted_evidence` setting of cluster %[1]s does not allow that. "+
 			"To see the device's errors, run:", c.Name, hostName),
 			"", "witnessctl fence test "+hostName)
 	case "fence.rate":
@@ -155,7 +154,8 @@ func addUnresponsiveHostSteps(view cluster.View, builder *cluster.RemediationBui
 		return
 	}
 	builder.AddStartHostStep(spec,
-		spec.Host+" does not respond. Unless it is still booting or its network is down, reboot it",
+		spec.Host+" does not respond. Check whether it is still booting or its network is down. "+
+			"If neither is the case, reboot it",
 		"witnessctl fence reboot "+spec.Host+" --reason 'it does not respond'")
 }
 

@@ -91,8 +91,8 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 		}
 	}
 	ok := len(reachable) > 0
-	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", " +
-		"so the problem is not the witnesses' own network"
+	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", so the witnesses are not cut off from " +
+		"the cluster"
 	if !ok {
 		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. The primary may only "+
 			"appear to be down because the witnesses have a network problem",
@@ -175,7 +175,7 @@ func checkCanAcquireLeaderKey(view cluster.View, c *cluster.Cluster, m *cluster.
 	// it. The permissions of the principal that created the lease then do not matter.
 	renewed := c.PendingFence != nil && int64(view.Now.Sub(c.PendingFence.Since)/time.Second) > lease.TTL
 	if !renewed && registry.AccessChecker.LostKeyAccess(lease.Owner, c.Name) {
-		return fmt.Errorf("%s no longer has permission to write the keys of the cluster. "+
+		return fmt.Errorf("its account %s no longer has permission to write the cluster's etcd keys. "+
 			"Check `witnessctl access list`",
 			lease.Owner)
 	}

@@ -82,7 +82,7 @@ func checkSwitchoverCandidate(registry *cluster.Registry, c *cluster.Cluster, to
 	case to == c.Primary:
 		err = errors.New("it is already the primary")
 	case m == nil && c.Spec.Member(to) == nil:
-		err = errors.New("it is not a member of " + c.Name)
+		err = errors.New("it is not a member of cluster " + c.Name)
 	case m == nil:
 		err = errors.New("it is not connected to the witnesses")
 	default:

@@ -113,7 +113,7 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 	}
 	switch {
 	case c.Settings.Pause:
-		status.Reason = "Patroni disarms its watchdog while the cluster is paused"
+		status.Reason = "the cluster is paused, and Patroni disarms its watchdog during a pause"
 	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
 		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. Patroni has not renewed its lease "+
 			"since the member's role or watchdog settings changed",

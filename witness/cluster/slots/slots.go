@@ -130,7 +130,7 @@ func (e *evaluator) evaluateSlot(slot api.ReportedSlot) api.LogicalSlot {
 	}
 	switch {
 	case slot.Invalidated != "":
-		out.Reason = fmt.Sprintf("%s is already invalidated on the primary (%s) and can no longer be used",
+		out.Reason = fmt.Sprintf("slot %s is already invalidated on the primary (%s) and can no longer be used",
 			slot.Name, slot.Invalidated)
 		out.Remedy = "Create the slot again, and resynchronize its consumer"
 	case slot.Failover || e.isPermanent(slot):
@@ -170,7 +170,7 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 		}
 		if !report.HotStandbyFeedback {
 			out.Reason = fmt.Sprintf("hot_standby_feedback is off on %s, "+
-				"so VACUUM on the primary can invalidate that replica's copy of %s", member, slot.Name)
+				"so VACUUM on the primary can invalidate that replica's copy of slot %s", member, slot.Name)
 			out.Remedy = "Turn on hot_standby_feedback on " + member
 			return
 		}

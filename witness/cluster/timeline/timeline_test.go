@@ -70,7 +70,7 @@ func TestTimeline(t *testing.T) {
 				Name: cluster.PhaseLastWrite,
 				At:   0,
 				Wall: 1_795_000_000_000,
-				Text: message.Text("pg1 accepted writes until this time"),
+				Text: message.Text("last write that pg1 is known to have accepted"),
 			},
 			{Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: message.Text("pg1 accepts writes")},
 		},

@@ -39,7 +39,7 @@ const (
 )
 
 // errInterrupted ends a reading without a result.
-var errInterrupted = errors.New("the reading was interrupted")
+var errInterrupted = errors.New("reading the hardware status from the BMC was interrupted")
 
 // Monitor reads and reports the hardware health on one witness. The exported fields must be set
 // before first use.

@@ -46,8 +46,8 @@ func checkReportedHostName(cfg *witness.Config, device string, state *fencing.De
 		return nil
 	}
 	return fmt.Errorf("the device controls a machine called %q, "+misnamedMarker+
-		" (%s). Correct the device's address or the host's `fence` list. If the device is correct but the name is "+
-		"outdated, set `hostname: %s` on the device",
+		" (%s). Correct the device's address or the host's `fence` list. If the device is correct but reports an "+
+		"outdated name, set `hostname: %s` for the device in Quorate's configuration",
 		state.Readiness.HostName, other, state.Readiness.HostName)
 }
 
@@ -59,9 +59,9 @@ func checkNotOtherHypervisor(cfg *witness.Config, device *host.Device, reported 
 	if !slices.ContainsFunc(cfg.Devices, isReported) {
 		return nil
 	}
-	return fmt.Errorf("the device of hypervisor %[1]s controls a machine called %[2]q, "+misnamedMarker+
-		". Correct the device's address. If the device is correct but the name is outdated, set `hostname: %[2]s` on "+
-		"the device",
+	return fmt.Errorf("the fence device of hypervisor %[1]s controls a machine called %[2]q, "+misnamedMarker+
+		". Correct the device's address. If the device is correct but reports an outdated name, "+
+		"set `hostname: %[2]s` for the device in Quorate's configuration",
 		device.Hypervisor, reported)
 }
 

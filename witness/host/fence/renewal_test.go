@@ -31,7 +31,7 @@ func (renewingHost) SignOfLifeSince(_ context.Context, _ string, _ time.Time, lo
 
 func (r renewingHost) AwaitRenewal(_ context.Context, host string, _ time.Time) string {
 	if time.Sleep(5 * time.Second); r.runs() {
-		return host + " still renews its lease at w2"
+		return host + " still renews its lease at witness w2"
 	}
 	return ""
 }

@@ -98,7 +98,7 @@ func (l *LivenessProber) AwaitRenewal(ctx context.Context, host string, after ti
 		asked := time.Now()
 		for witness, last := range l.lastRenewals(ctx, host) {
 			if last.at.After(after) {
-				return host + " still renews its lease at " + witness
+				return host + " still renews its lease at witness " + witness
 			}
 			due = laterOf(due, last.due)
 		}

@@ -32,7 +32,7 @@ func TestAwaitRenewal(t *testing.T) {
 				time.Sleep(time.Second)
 				asked := time.Now()
 				sign := w1.AwaitRenewal(t.Context(), "h1", asked)
-				if strings.Contains(sign, "renews its lease at w2") != c.want {
+				if strings.Contains(sign, "renews its lease at witness w2") != c.want {
 					t.Errorf("the sign of life is %q", sign)
 				}
 				if waited := time.Since(asked) > 0; waited != (c.renewals > 0) {

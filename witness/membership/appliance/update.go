@@ -89,8 +89,8 @@ func (u Updater) WriteChunk(offset int64, chunk []byte) error {
 	}
 	if free, _, ok := hw.DiskSpace(filepath.Dir(u.file)); ok && free < reservedDiskBytes+uint64(len(chunk)) {
 		return errors.Join(entry.Errorf(entry.CodeConflict,
-			"cannot accept the update, because the disk has only %d MB free. That space is reserved for the "+
-				"witness's data",
+			"cannot accept the update, because the disk has only %d MB free. The witness needs the remaining space "+
+				"for its own data",
 			free>>20),
 			os.Remove(u.file))
 	}

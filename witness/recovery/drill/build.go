@@ -126,7 +126,8 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 	}
 	for name, c := range v.DrillState.clusters.Clusters() {
 		if h := v.Health(name); !h.Status.OK() {
-			return entry.Refusedf(RuleUnhealthy, "a drill requires all clusters to be healthy, but %s is %s. Cause: %s",
+			return entry.Refusedf(RuleUnhealthy, "a drill requires all clusters to be healthy, but cluster %s has "+
+				"the status %s. Cause: %s",
 				name, h.Status, h.Reason)
 		}
 		for _, m := range c.Spec.Members {
@@ -264,7 +265,7 @@ func (s *Spec) buildSteps(cfg Config, subject string) []recovery.StepSpec {
 			{
 				ID:      StepServe,
 				Kind:    recovery.StepDrill,
-				Message: "the other witnesses keep working without " + subject,
+				Message: "check that the other witnesses keep working without " + subject,
 				Timeout: longTimeout,
 			},
 			{

@@ -107,8 +107,8 @@ func checkNonProduction(cfg Config, tested []string) error {
 	}
 	unused := slices.DeleteFunc(clusters, func(name string) bool { return len(graph.ServicesOf(name)) > 0 })
 	if len(unused) > 0 {
-		return fmt.Errorf("it could affect clusters that belong to no service (%s). "+
-			"If these are test clusters, add them to a service with `environment: non-production`",
+		return fmt.Errorf("it could affect clusters that belong to no service (%s). Quorate treats such clusters as "+
+			"production. If these are test clusters, add them to a service with `environment: non-production`",
 			textutil.JoinFirst(unused, 5))
 	}
 	return nil

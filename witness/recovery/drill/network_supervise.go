@@ -53,8 +53,8 @@ func (v View) checkPrimariesKept(e *recovery.Execution) error {
 			continue
 		}
 		if c.Epoch != target.Epoch || c.LacksLivePrimary() {
-			return fmt.Errorf("%s lost its primary %s. The drill was not "+
-				"expected to cause a failover of this cluster. "+
+			return fmt.Errorf("cluster %s lost its primary %s. The cluster should have kept its primary "+
+				"throughout this drill. "+
 				"Run `witnessctl cluster history %[1]s` to see the cause", c.Name, target.From)
 		}
 	}
@@ -80,7 +80,7 @@ func (v View) pollFailoverStep(e *recovery.Execution, step *recovery.Step, c *cl
 	case v.Elapsed.Sub(step.Started) > e.Fault.Duration:
 		return newEndStep(e, step, false, "%s did not fail over during the network partition, which lasted %s. "+
 			"Its primary is %s. "+
-			"The partition may have ended before the primary's lease expired, or the failover was blocked. "+
+			"The partition may have ended before the primary's lease expired, or the failover may have been blocked. "+
 			"Run `witnessctl cluster history %[1]s` to see what happened", c.Name, e.Fault.Duration, c.Primary)
 	}
 	return nil

@@ -185,7 +185,7 @@ func (d *State) checkCanAddNote(n Note) *entry.Error {
 		return nil // The first acceptance of a report is exempt from the quotas below.
 	case d.countUserNotes() >= maxUserNotes:
 		return entry.Errorf(entry.CodeExhausted,
-			"the note was not added, because all reports together have reached the limit of %d notes. "+
+			"the note was not added, because the overall limit of %d report notes is reached. "+
 				"You can add notes again when older reports expire", maxUserNotes)
 	case n.Who.Principal != "" && d.countNotesBy(n.Who.Principal) >= maxNotesPerPrincipal:
 		return entry.Errorf(entry.CodeExhausted, "the note was not added, because %s has reached the limit of %d "+

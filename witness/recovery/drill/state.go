@@ -192,7 +192,7 @@ func (d *State) needsAttention(r *Result) bool {
 // Trend summarizes the results of a drill. There are too few results for percentiles, so it gives
 // the median, the worst value and the count.
 type Trend struct {
-	Outcomes  map[string]int `json:"verdicts" doc:"number of drills with each result"`
+	Outcomes  map[string]int `json:"verdicts" doc:"number of drill runs for each result, such as passed or failed"`
 	Metric    string         `json:"metric" doc:"which duration the 'median', 'worst' and 'sparkline' fields show: 'recovery time', 'automated time' (the time that the automated steps took) or 'time to acknowledge' (for a test alert)"`
 	Count     int            `json:"count" doc:"number of drill runs in which a duration was measured"`
 	Median    time.Duration  `json:"median" doc:"nanoseconds"`

@@ -60,7 +60,8 @@ func (s *Spec) validateTimes(v *host.Validator, path string) {
 	switch interval := s.IntervalDuration(); {
 	case s.Interval == "" && (len(s.Windows) > 0 || s.AnnounceBefore != 0):
 		v.Add(path+".interval",
-			"drill %q sets `windows` or `announce_before`, but is never scheduled. Set `interval`, for example to 30d",
+			"drill %q sets `windows` or `announce_before`, which have no effect without `interval`. "+
+				"Set `interval`, for example to 30d",
 			s.Name)
 	case s.Interval != "" && (interval < time.Second || interval > year):
 		v.Add(path+".interval", "%q is not a valid interval. Use a duration from 1s to 366d, such as 30d or 12h",

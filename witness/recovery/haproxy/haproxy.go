@@ -217,8 +217,8 @@ func (j *job) checkServer(s server) error {
 			"Run `set server %[1]s state ready` on HAProxy's stats socket", s))
 	case s.usable && j.isNonPrimary(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
-		return fmt.Errorf("server %s is up although %s is not the primary. "+
-			"Configure a health check that passes only on the primary, "+
+		return fmt.Errorf("server %s is up in HAProxy, but %s is not the primary. "+
+			"HAProxy could send writes to a replica. Configure a health check that passes only on the primary, "+
 			"for example with `option httpchk GET /primary`", s, member)
 	}
 	return nil

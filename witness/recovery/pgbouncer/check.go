@@ -50,7 +50,8 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	}
 	text := "is ready to pause clients"
 	if !hasPausable {
-		text = "does not need to be paused, because it serves only the local member " + j.ownerOf(j.processes[0]).Member
+		text = "does not need to be paused, because it connects only to its own " +
+			"host's member " + j.ownerOf(j.processes[0]).Member
 	}
 	if n := len(j.processes); n > 1 {
 		text += fmt.Sprintf(" (%d processes)", n)
@@ -60,7 +61,7 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 			textutil.FormatCount(localClients, "client"))
 	}
 	if sessionClients > 0 {
-		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect",
+		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect when the primary changes",
 			textutil.FormatCount(sessionClients, "client"))
 	}
 	return text, nil

@@ -240,8 +240,8 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
-			text = fmt.Sprintf("has resumed its clients, and appears to send them to the primary %s. Verify this "+
-				"manually: %v",
+			text = fmt.Sprintf("has resumed its clients, and appears to send them to the primary %s. "+
+				"Verify the route manually. Reason: %v",
 				j.step.Primary.Member, err)
 			continue
 		}

@@ -216,7 +216,7 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 	case lag.Sync:
 		riskText = "It is synchronous, so no acknowledged commit would be lost"
 	case planned:
-		riskText = "It is asynchronous, but data can be lost only if the primary fails during the switchover"
+		riskText = "It is asynchronous. The switchover loses no data unless the primary fails before it completes"
 	default:
 		riskText = "It may be asynchronous, so a promotion would lose any writes that it has not received"
 	}
@@ -225,7 +225,8 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 	case rpo == nil || lag.Sync:
 		j.addSummaryFinding(ruleExpected, health.Yes, "%s", summary)
 	case *rpo == 0 && planned: // The switchover itself loses nothing.
-		j.addSummaryFinding(ruleExpected, health.Wait, "%s. The RPO is 0s, which requires synchronous replication",
+		j.addSummaryFinding(ruleExpected, health.Wait, "%s. To meet the RPO of 0s in a failover too, "+
+			"turn on synchronous replication",
 			summary)
 	case *rpo == 0, lag.Lag > *rpo, !lag.Measured && lag.LagBytes > 0:
 		j.addSummaryFinding(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could lose more data "+

@@ -147,8 +147,8 @@ func (j *job) compareWithStandby(
 	}
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
-		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. The table was not "+
-			"compared with its earlier contents",
+		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. "+
+			"This does not prove that the table is the same as before the change of primary",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}
@@ -156,7 +156,7 @@ func (j *job) compareWithStandby(
 	if err != nil || rereadErr != nil || reread != first {
 		cause := "the table changed during the check"
 		if err != nil || rereadErr != nil {
-			cause = "a second read for the comparison failed"
+			cause = "reading it again to compare it with a replica failed"
 		}
 		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s on the primary, but %s. Run the "+
 			"verify step while clients are drained", first.Name, formatTableStats(first), cause)

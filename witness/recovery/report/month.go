@@ -154,7 +154,7 @@ func missingMonthError(month string, recorded []string) error {
 			"Define a business service as described in docs/guides/service-reports.md", month)
 	}
 	return entry.Errorf(entry.CodeNotFound, "there is no service level report for %s. "+
-		"Choose one of the months that have a record: %s", month, strings.Join(recorded, ", "))
+		"Choose a month for which availability was recorded: %s", month, strings.Join(recorded, ", "))
 }
 
 func toTime(ms int64) time.Time { return time.UnixMilli(ms).UTC() }

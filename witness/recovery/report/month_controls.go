@@ -30,11 +30,13 @@ var methods = []Method{
 	},
 	{
 		Figure: "Unobserved time",
-		Method: "A service is observed only while most witnesses are testing it. The time before the service and its " +
-			"endpoints were configured is unobserved. While the witnesses have no quorum, the service does not count " +
+		Method: "Time counts as observed only while a majority of the witnesses are testing the service. " +
+			"The time before the service and its endpoints were configured is unobserved. " +
+			"While the witnesses have no quorum, the service does not count " +
 			"as available, even if writes succeed. To decide whether an availability target was met, all unobserved " +
 			"time is counted as downtime.",
-		Resolution: "If an endpoint changes or most witnesses stop, up to 35 seconds of test results are lost.",
+		Resolution: "If an endpoint is reconfigured or most witnesses stop, up to 35 seconds of test results are " +
+			"lost. That time counts as unobserved.",
 	},
 	{
 		Figure: "Incidents and RTO",

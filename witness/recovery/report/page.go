@@ -261,8 +261,8 @@ func (p *page) addTopology(m *topology.Map) {
 		return s.Stops == topology.StopsFencing
 	}) {
 		p.addParagraph(
-			"Some of the failures below would prevent fencing. Clusters with synchronous replication or a watchdog " +
-				"can fail over without fencing.",
+			"Some of the failures below would prevent fencing, which can block a failover. " +
+				"Clusters with synchronous replication or a watchdog can fail over without fencing.",
 		)
 	}
 	p.addTable("Single point of failure|Affects|Details and recommendation", rows, "")

@@ -243,7 +243,7 @@ func (p *page) addMeasurements(e *recovery.Execution) {
 			methods = append(methods, method)
 		}
 	}
-	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Phases, measured from the last write", rows,
+	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Phases (time since the last write before the outage)", rows,
 		"RTO and RPO were not measured. Quorate's test client did not observe a switchover or failover in this "+
 			"execution.")
 	p.addTable("Measured from witness|Resolution|Method", methods, "")

@@ -70,8 +70,8 @@ func (m *Month) buildVerdict() *verdict {
 	v := &verdict{
 		Passed: !m.Partial && met == len(m.Services),
 		Result: fmt.Sprintf("%d of %s missed an objective", missed, textutil.FormatCount(len(m.Services), "service")),
-		Detail: fmt.Sprintf("Services that met all tested objectives: %d. "+
-			"Services with too little data for a result: %d. Services with no tested objective: %d.",
+		Detail: fmt.Sprintf("Services that met all assessed objectives: %d. "+
+			"Services with too little data for a result: %d. Services with no objective to assess: %d.",
 			met, unknown, len(m.Services)-missed-unknown-met),
 	}
 	if unknown > 0 {
@@ -146,7 +146,7 @@ func (p *page) addIncidents(m *Month) {
 			})
 		}
 	}
-	p.addTable("Service|Start|Duration|Resolution|Clusters that were down|RTO result", rows,
+	p.addTable("Service|Start|Duration|Resolution (margin of error)|Clusters that were down|RTO result", rows,
 		"No incident was observed.")
 }
 

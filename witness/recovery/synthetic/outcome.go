@@ -24,7 +24,7 @@ func FormatSeconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seco
 
 // Describe returns a text for the operator with the recovery time and the data loss of the outage.
 func (o *Outage) Describe() string {
-	text := fmt.Sprintf("%s (measured in steps of %s)", o.describeRecoveryTime(), FormatSeconds(o.Resolution))
+	text := fmt.Sprintf("%s (measured with a resolution of %s)", o.describeRecoveryTime(), FormatSeconds(o.Resolution))
 	if o.Caveat != "" {
 		text += ", because " + o.Caveat
 	}
@@ -32,14 +32,14 @@ func (o *Outage) Describe() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.IsLowerBound:
-		text += fmt.Sprintf(". The new primary has the last test transaction from %s (number %d)",
+		text += fmt.Sprintf(". The new primary has the last test transaction that witness %s wrote (number %d)",
 			o.Witness, l.Survived)
 	case l.Transactions == 0:
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
 			l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf(". Lost %s written by %s. The old primary acknowledged up to number %d, but the new "+
-			"primary has only up to number %d. The gap covers %s of writes",
+		text += fmt.Sprintf(". Lost %s written by %s. The old primary acknowledged them up to number %d, "+
+			"but the last one on the new primary is number %d. The gap covers %s of writes",
 			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived,
 			FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
@@ -121,7 +121,7 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 			"This means that the wrong replica was promoted", o.LostSynchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
-		explanation = "A switchover must not lose data"
+		explanation = "The loss occurred in a switchover, which should never lose data"
 	default:
 		return nil
 	}

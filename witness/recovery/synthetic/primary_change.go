@@ -202,8 +202,9 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			c.includeDrains(latest, &outage)
 			return outage, nil
 		case errors.Is(err, ErrNoPriorWrite):
-			return outage, fmt.Errorf("cannot measure how long the outage lasted. The service may be up again. "+
-				"Cause: %w. Run `witnessctl cluster history %s` to see when the primary changed", err, c.Cluster)
+			return outage, fmt.Errorf("cannot measure how long the outage lasted. Cause: %w. "+
+				"This does not mean that the service is still down. Run `witnessctl cluster history %s` to see when "+
+				"the primary changed", err, c.Cluster)
 		case !SleepFastInterval(ctx):
 			cause := lastErr
 			if cause == nil {

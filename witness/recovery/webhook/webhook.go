@@ -42,7 +42,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
 			errs.Add(
 				"confirm_url: this URL must have the same scheme, host and port as the setting `url`. " +
-					"The same token is sent to both URLs",
+					"Otherwise the webhook's token would be sent to a different server",
 			)
 		}
 	}

@@ -116,8 +116,8 @@ func (m *Monitor) runCheck(ctx context.Context, v witness.View, address netip.Ad
 		if isSilent && !check.hasConnected && mayLackRoute(v, m.Node.Name(), address) {
 			result.Result = api.AddressUnknown
 			result.Failure = ""
-			result.Text = "the check is inconclusive. The address does not respond, possibly because no router is " +
-				"configured for the witness's site"
+			result.Text = "the check is inconclusive. The address does not respond, but the witness may simply have " +
+				"no route to it. No router is configured for the witness's site"
 		}
 		check.result = checkResult{result, t}
 		check.startedAt = startedAt

@@ -240,7 +240,8 @@ func (e *evaluation) evaluateAnycast() {
 		return
 	}
 	c := alert.NewCondition(alert.AnycastStandby, "",
-		"the DNS anycast address is no longer served by %s. This happens when a witness cannot answer DNS queries",
+		"the DNS anycast address is no longer served by %s. A witness stops serving that address while it cannot "+
+			"answer DNS queries",
 		strings.Join(witnesses, ", "))
 	c.Witness = witnesses[0]
 	c.Causes = append(e.listSpeakerCauses(witnesses), alert.Subject(alert.WitnessDown, ""))

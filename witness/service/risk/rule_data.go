@@ -54,8 +54,8 @@ func (a *analyzer) assessBackups(c *usedCluster) {
 	})
 	old.text = "The newest backup of {clusters} is " + textutil.FormatDays(age) +
 		" old, which is too old for {services}."
-	old.remedy = "Back up more often. Alternatively, if replication already meets the RPO, set a longer " +
-		"`max_backup_age` in the service's tier."
+	old.remedy = "Back up more often. Alternatively, if you rely on replication rather than backups to meet the RPO, " +
+		"set a longer `max_backup_age` in the service's tier."
 	old.command = command
 	a.addRisk(old)
 

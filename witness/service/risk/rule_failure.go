@@ -157,16 +157,16 @@ func describeStop(c *usedCluster, f *failure) finding {
 	switch {
 	case f.Cause == forecast.CauseAllMembersLost || isSharedByCandidates:
 		out.kind = KindSinglePoint
-		effect = "stops {clusters}, and therefore {services}"
+		effect = "would stop {clusters}, and therefore {services}"
 		out.remedy = singlePointRemedies[f.lost.Kind()]
 		if !isSharedByCandidates {
-			out.detail = "no member is left to take over" // All clusters have the same reason.
+			out.detail = "no member would be left to take over" // All clusters have the same reason.
 		}
 	case f.Cause == forecast.CauseWitnessQuorum || f.Cause == forecast.CauseNoDNS:
 		out.kind = KindWitnessQuorum
 		out.needsFullAccess = true
 		out.detail = f.Reason // Most clusters have the same reason.
-		effect = "breaks the witness quorum and stops {services}"
+		effect = "would break the witness quorum and stop {services}"
 		out.remedy = "Relocate a witness so that a majority of the witnesses would survive the loss " +
 			"of " + f.lost.Describe() + "."
 		if f.lost.Kind() == service.KindWitness {
@@ -174,7 +174,7 @@ func describeStop(c *usedCluster, f *failure) finding {
 		}
 	case f.Cause == forecast.CauseNoFencing:
 		out.kind = KindNoFencing
-		effect = "stops {services}, because the primary of {clusters} cannot be fenced"
+		effect = "would stop {services}, because the primary of {clusters} cannot be fenced"
 		out.remedy = "Add a fence device that still works after this failure. Alternatively, set up a watchdog or " +
 			"synchronous replication."
 		if f.lost.Kind() == service.KindHypervisor {
@@ -182,11 +182,11 @@ func describeStop(c *usedCluster, f *failure) finding {
 		}
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby
-		effect = "stops {services}, because commits on {clusters} wait for a missing synchronous standby"
+		effect = "would stop {services}, because {clusters} cannot commit without a synchronous standby"
 		out.remedy = "Add a standby that survives this failure, or turn off synchronous_mode_strict."
 	default:
 		out.kind = KindNoFailover
-		effect = "stops {services}, because {clusters} cannot fail over"
+		effect = "would stop {services}, because {clusters} cannot fail over"
 		out.remedy = "Make sure that a replica is running and can be promoted, and that maintenance mode is off."
 	}
 	if out.kind == KindSinglePoint || out.kind == KindWitnessQuorum {
@@ -223,7 +223,7 @@ func (a *analyzer) assessRecoveryTime(c *usedCluster, recoveries []failure) {
 	a.addRisk(finding{
 		kind:      KindSlowRecovery,
 		component: c.component,
-		text: fmt.Sprintf("Losing %s stops {clusters} for about %s, which exceeds the RTO of {services}.",
+		text: fmt.Sprintf("Losing %s would stop {clusters} for about %s, longer than the RTO of {services}.",
 			slowest.lost.Describe(), textutil.FormatAge(outage)),
 		detail:   slowest.Reason,
 		remedy:   "Shorten the cluster's leader lease (TTL), test its fence devices, or agree on a longer RTO.",

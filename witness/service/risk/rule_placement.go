@@ -48,13 +48,14 @@ func (a *analyzer) assessSharedLocations(c *usedCluster, stops []failure) {
 		}
 		if shared.Zone != "" {
 			f.subject = "zone:" + shared.Zone
-			f.text = "Losing availability zone " + shared.Zone + " stops {clusters}, and therefore {services}."
+			f.text = "Losing availability zone " + shared.Zone + " would stop {clusters}, and therefore {services}."
 			f.remedy = "Run a member in another availability zone."
 			a.addRisk(f)
 			continue
 		}
 		f.component = service.KindHypervisor.Named(shared.Hypervisor)
-		f.text = "Losing " + f.component.Describe() + " stops a member of {clusters} and another member or a witness."
+		f.text = "Losing " + f.component.Describe() + " would stop two members of {clusters}, " +
+			"or a member and a witness."
 		f.remedy = "Move one of the VMs to another hypervisor, and keep the VMs apart with an anti-affinity rule."
 		f.needsFullAccess = len(shared.Witnesses) > 0
 		f.isImplied = slices.ContainsFunc(stops, func(stop failure) bool {

@@ -57,11 +57,11 @@ func (a *analyzer) assessStorageFailures(base finding, storage *whatif.Storage) 
 		f.component, f.subject = lost, name+"/"+string(lost)
 		switch impact := a.whatif.Lose(lost).Impact(base.component); impact.Outcome {
 		case forecast.OutcomeStops:
-			f.text = "Losing " + lost.Describe() + " stops storage " + name + ", and therefore {services}."
+			f.text = "Losing " + lost.Describe() + " would stop storage " + name + ", and therefore {services}."
 			f.detail = impact.Reason
 			f.remedy = "Keep the data at two sites and the arbiter brick or tiebreaker monitor at a third site."
 			if storage.State != api.StorageHealthy {
-				f.remedy = "Start the members of the storage that are down."
+				f.remedy = "Start the storage nodes that are down."
 			}
 			f.command = whatifCommand(lost)
 			a.addRisk(f)
@@ -78,7 +78,8 @@ func (a *analyzer) assessStorageFailures(base finding, storage *whatif.Storage) 
 	unknown.remedy = "Make sure that the storage is healthy and has no unsafe settings. " +
 		"Check that the agents report its state."
 	if unplaced := storage.UnplacedAddresses(); len(unplaced) > 0 {
-		unknown.remedy = "Add these members to `hosts`, each with its `site`: " + textutil.JoinFirst(unplaced, 5) + "."
+		unknown.remedy = "Add these storage nodes to `hosts`, " +
+			"each with its `site`: " + textutil.JoinFirst(unplaced, 5) + "."
 	}
 	a.addUnknown(unknown)
 }

@@ -235,8 +235,9 @@ func (p *clusterProcedures) addRollback() {
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("After an automatic failover, the witnesses may power the old primary's host on again. The old " +
-			"primary can then discard the writes that never reached the new primary. To preserve those writes, fence " +
-			"the host manually before you repair it. A manually fenced host stays off. For the command, see the " +
+			"primary can then discard the writes that never reached the new primary. To preserve those writes, " +
+			"fence the host yourself before you repair it, even if it is already off. " +
+			"The witnesses do not power on a host that an operator has fenced. For the command, see the " +
 			"section \"fence off\" in docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +
@@ -254,7 +255,7 @@ func (p *clusterProcedures) addRollback() {
 			"Continue only if the host was rebooted after it was fenced. "+
 				"Otherwise its old connections to Ceph can corrupt data.", unblock...)
 	}
-	p.addStep("Repeat this command until the former primary is ready.", p.showCommand())
+	p.addStep("Repeat this command until it shows that the former primary has rejoined and is ready.", p.showCommand())
 	if len(p.targets) == 0 {
 		return
 	}

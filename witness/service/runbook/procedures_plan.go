@@ -57,7 +57,7 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 	if isGenerated || hasStep(recovery.ModePlanned, func(*recovery.StepSpec) bool { return true }) {
 		precondition := ""
 		if hasStep(recovery.ModePlanned, (*recovery.StepSpec).MayPowerOff) {
-			precondition = "You have read the plan's steps. " + powersOff
+			precondition = "Continue only if you have read the plan's steps. " + powersOff
 		}
 		b.addDangerousStep(
 			"If the primaries are running, start the plan. It shows its steps and asks for confirmation.",

@@ -146,7 +146,7 @@ func TestCommandsFollowTheConfiguration(t *testing.T) {
 	f.configure("{name: orders, kind: patroni,", "{name: orders, kind: patroni, accepted_evidence: [observed-off],",
 		"[orders, payroll]}", "[orders], steps: [{id: off, kind: fence, host: db2, action: off}]}")
 	must.Contain(t, f.markdown("reports"), "does not accept a manual confirmation", "power db2 off",
-		"You have read the plan's steps", "plan run everything --reason")
+		"Continue only if you have read the plan's steps", "plan run everything --reason")
 	expectAbsent(t, f.markdown("reports"), "confirm-off db1")
 }
 

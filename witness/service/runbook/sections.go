@@ -34,7 +34,7 @@ func (b *builder) addContacts() {
 	b.addSection("Contacts and escalation")
 	table := b.addTable("Role", "Contact")
 	table.addRow("Owner", cmp.Or(b.Service.Owner, notRecorded))
-	table.addRow("May declare an outage", cmp.Or(strings.Join(b.Service.OutageDeclaredBy, ", "), notRecorded))
+	table.addRow("Authorized to declare an outage", cmp.Or(strings.Join(b.Service.OutageDeclaredBy, ", "), notRecorded))
 	for _, step := range b.Service.Escalation {
 		role := "Inform immediately"
 		if step.After > 0 {

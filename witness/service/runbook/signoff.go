@@ -24,7 +24,7 @@ type SignOff struct {
 
 	Changes []Change `json:"changes,omitempty" doc:"what has changed since the sign-off"`
 	// ChangesOmitted is set only with the status Changed.
-	ChangesOmitted string `json:"changes_omitted,omitempty" enum:"restricted,not-stored" doc:"why the list of changes is incomplete. 'restricted' means that the caller lacks permission to view some changes. 'not-stored' means that the signed version was too large to store for comparison"`
+	ChangesOmitted string `json:"changes_omitted,omitempty" enum:"restricted,not-stored" doc:"why the list of changes is incomplete. 'restricted' means that you lack permission to view some changes. 'not-stored' means that the signed version was too large to store for comparison"`
 }
 
 // These are the values of [SignOff.Status].

@@ -118,7 +118,8 @@ func (s *Scenario) predictStorage(storage *Storage) (_ forecast.Outcome, reason 
 	}
 	outcome, reason := stretch.Predict(storage.Layout, lost)
 	if outcome != stretch.Stops && len(storage.UnplacedAddresses()) > 0 {
-		return forecast.OutcomeUnknown, "has members whose host or site is not configured"
+		return forecast.OutcomeUnknown, "cannot be assessed, because the host or site of some of its nodes is " +
+			"not configured"
 	}
 	return storageOutcomes[outcome], reason
 }

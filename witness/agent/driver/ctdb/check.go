@@ -38,19 +38,20 @@ func CheckSettings(dir string) Findings {
 	settings := f.readSettings(filepath.Join(dir, "ctdb.conf"))
 	lock := cmp.Or(settings["cluster/cluster lock"], settings["cluster/recovery lock"])
 	if !isOwnLockHelper(lock) {
-		f.addError("CTDB could choose a leader without the witnesses. Set `cluster lock = !/usr/sbin/witness-agent "+
-			"ctdb-lock` under [cluster] in %s/ctdb.conf", dir)
+		f.addError("CTDB does not use Quorate's cluster lock, so it can elect a leader without the witnesses. "+
+			"Set `cluster lock = !/usr/sbin/witness-agent ctdb-lock` under [cluster] in %s/ctdb.conf", dir)
 	} else if program := strings.Fields(lock[1:])[0]; !isExecutable(program) {
 		f.addError("CTDB cannot run its lock helper. Correct the path %s in %s/ctdb.conf", program, dir)
 	}
 	f.checkEventScripts(filepath.Join(dir, "events", "legacy"))
 	f.checkTunables(filepath.Join(dir, "ctdb.tunables"))
 	if disabled := strings.ToLower(settings["failover/disabled"]); disabled == "true" || disabled == "yes" {
-		f.addWarning("CTDB does not move public addresses. Remove `disabled` under [failover] in %s/ctdb.conf", dir)
+		f.addWarning("IP failover is disabled, so CTDB would not move the public addresses of a failed node. "+
+			"Remove `disabled` under [failover] in %s/ctdb.conf", dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "public_addresses")); err != nil {
-		f.addWarning("clients can keep using a node that is cut off from the cluster. "+
-			"CTDB has no public addresses that it could move to another node. Create %s/public_addresses", dir)
+		f.addWarning("if a node were cut off from the cluster, its clients would stay on it. "+
+			"CTDB has no public addresses to move to another node. Create %s/public_addresses", dir)
 	}
 	return f
 }
@@ -82,7 +83,8 @@ func isExecutable(path string) bool {
 // checkEventScripts checks which script adds the public addresses. CTDB runs every executable one.
 func (f *Findings) checkEventScripts(dir string) {
 	if isExecutable(filepath.Join(dir, "10.interface.script")) {
-		f.addError("two nodes could serve the same public address after a partition. " +
+		f.addError("two nodes could serve the same public address after a partition. CTDB's script 10.interface " +
+			"assigns addresses without asking the agent. " +
 			"Stop CTDB, and run `ctdb event script disable legacy 10.interface`")
 	}
 	if !isExecutable(filepath.Join(dir, "10.quorate.script")) {

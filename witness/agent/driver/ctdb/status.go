@@ -128,7 +128,7 @@ func (n nodeState) checkEligible(now time.Duration) error {
 		return errors.New(n.findings.Errors[0])
 	case !isOwnLockHelper(n.clusterLock):
 		return errors.New("the running ctdbd does not use `witness-agent ctdb-lock` as its cluster lock. " +
-			"Stop CTDB on all nodes. CTDB loads the new ctdb.conf when it starts again")
+			"Stop CTDB on all nodes, so that it loads the current ctdb.conf at its next start")
 	case n.heartbeatFailed:
 		return fmt.Errorf("the agent cannot write to %s. Check that /run has free space", DefaultRunDir)
 	case !n.canLead:

@@ -164,7 +164,7 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 	}
 	if !after.ModTime().Equal(before.ModTime()) {
 		return observation{}, errors.New("the server's last committed position could not be read, because the server " +
-			"was started meanwhile")
+			"started during the read")
 	}
 	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
 	return seen, nil
@@ -263,7 +263,8 @@ func (l *loop) startCommand(ctx context.Context, argv []string) error {
 	}
 	l.file = file
 	if unsafe := checkOptionFiles(file); len(unsafe) > 0 {
-		return errors.New("the server was not started: " + unsafe[0])
+		return errors.New("the server was not started, because its settings are unsafe. " +
+			"With these settings, " + unsafe[0])
 	}
 	done := make(chan error, 1)
 	l.command = done

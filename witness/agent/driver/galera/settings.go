@@ -127,7 +127,8 @@ func checkRunningServer(server values) (unsafe, warnings []string) {
 	}
 	if server.parseNumber("wsrep_cluster_size") > 2 {
 		unsafe = append(unsafe, "the Galera cluster has more than two nodes, so the witnesses cannot act as its "+
-			"tiebreaker. garbd counts as a node. Stop and disable garbd after both agents have started")
+			"tiebreaker. "+
+			"If the third node is garbd, stop and disable garbd once witness-agent runs on both database nodes")
 	}
 	if flush := server["innodb_flush_log_at_trx_commit"]; flush != "1" && flush != "3" {
 		warnings = append(warnings, "a power failure can lose acknowledged writes. "+

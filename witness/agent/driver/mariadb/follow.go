@@ -141,8 +141,9 @@ func (s *server) startUnlessDiverged(
 	// both agree on whether tables existed before the first GTID.
 	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
 	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
-		return "", s.recordFollowError("This member has no GTID position, and may be missing data. Replication " +
-			"cannot copy the data that the primary " + holder.Member + " stored before it began to record GTIDs" +
+		return "", s.recordFollowError("This member has no GTID position, and may be missing data. " +
+			"Replication cannot copy any data that the " +
+			"primary " + holder.Member + " stored before it began to record GTIDs" +
 			rebuildAdvice)
 	}
 	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),

@@ -174,8 +174,8 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 		reason = saved.BinlogGapReason
 	}
 	if reason == "" && err != nil {
-		return statusError("The replicas may lack writes, so failover is blocked. The agent could not check whether " +
-			"the primary's binary log was reset: " + err.Error())
+		return statusError("Failover is blocked, because the agent cannot verify that the replicas have all writes. " +
+			"The check for a reset of the primary's binary log failed: " + err.Error())
 	}
 	if reason == "" {
 		return nil
@@ -353,8 +353,8 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. The replica must be "+
-				"rebuilt from a new backup, because the primary's binary log has a gap. "+
+			return false, fmt.Errorf("the replica %s may still need a rebuild from a new backup. The primary's binary "+
+				"log has a gap, and the agent cannot check whether the replica was rebuilt since. "+
 				"Querying the replica failed: %w", peer.Member, err)
 		}
 		if theirs != mine {

@@ -98,8 +98,8 @@ func isOlderThan(version string, than ...int) bool {
 // start, before the agent has promoted it.
 func unsafeStartOptions(file row) (problems []string) {
 	if cmp.Or(file["read_only"], "OFF") == "OFF" {
-		problems = append(problems, "The server would start as a second primary, because it is configured to start "+
-			"writable. Add read_only=ON to its option file")
+		problems = append(problems, "The server is configured to start writable, so it could become a second primary "+
+			"at its next start. Add read_only=ON to its option file")
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
 		problems = append(problems,
@@ -115,7 +115,7 @@ func unsafeStartOptions(file row) (problems []string) {
 func disqualifyingSettings(st serverState) (problems []string) {
 	for _, name := range []string{"log_bin", "log_slave_updates"} {
 		if st.vars[name] != "ON" {
-			problems = append(problems, "Some of this server's data cannot be replicated to other members. "+
+			problems = append(problems, "Other members would be unable to replicate all data from this server. "+
 				"Enable "+name+
 				" in its option file and restart the server")
 		}
@@ -171,7 +171,7 @@ func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 	doesNotAcknowledge := st.isIOThreadRunning() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
 	if c.Synchronous && doesNotAcknowledge {
 		warnings = append(warnings,
-			"This replica does not acknowledge commits, which synchronous replication requires. "+
+			"This replica cannot be synchronous, because it does not acknowledge commits. "+
 				"Set rpl_semi_sync_slave_enabled=ON and restart the replication I/O thread")
 	}
 	return warnings

@@ -171,8 +171,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 // Several messages end with one of these pieces of advice.
 const (
 	rebuildAdvice = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
-	catchUpAdvice = ". Wait until the replica has caught up with the primary. If you can accept losing those " +
-		"changes, you can instead run STOP SLAVE; RESET SLAVE ALL"
+	catchUpAdvice = ". Wait until the replica has caught up with the primary. " +
+		"If you cannot wait and accept losing the missing changes, run STOP SLAVE; RESET SLAVE ALL"
 )
 
 // statusError is a problem that a check has found. Its text consists of full sentences, and is
@@ -273,7 +273,8 @@ func checkNoErrantTransaction(st serverState) error {
 	if lastOwn <= lastSeqInDomain(replicated, own) {
 		return nil
 	}
-	return statusError(fmt.Sprintf("Transaction %s-%d was written directly on this replica%s",
+	return statusError(fmt.Sprintf("Transaction %s-%d was written directly on this replica, so its data may differ "+
+		"from the primary's%s",
 		own, lastOwn, rebuildAdvice))
 }
 

@@ -169,8 +169,8 @@ func (f replicaSurvey) buildWarnings(clients int) []string {
 		return f.unknown
 	}
 	return append(f.unknown, "Replication is not synchronous because a replica outside the cluster acknowledges "+
-		"commits. A failover could lose those commits. Set rpl_semi_sync_slave_enabled=OFF and restart replication "+
-		"on "+strings.Join(f.nonMembers, ", "))
+		"commits. That replica is never promoted, so a failover could lose those commits. "+
+		"Set rpl_semi_sync_slave_enabled=OFF and restart replication on "+strings.Join(f.nonMembers, ", "))
 }
 
 // surveyReplicas finds out which connected replicas are members, acknowledge commits and have

@@ -114,7 +114,7 @@ func (s *server) recordUnlogged(ctx context.Context, st serverState, table strin
 	if s.binlogFilter(ctx, st) != "" { // The filter is the cause, and is reported separately.
 		return nil
 	}
-	reason := table + " was changed without binary logging (sql_log_bin=0)"
+	reason := "the table " + table + " was changed without binary logging (sql_log_bin=0)"
 	return s.updateSavedState(func(saved *savedState) {
 		if saved.WasPromoted {
 			saved.BinlogGapReason = reason

@@ -19,16 +19,15 @@ var requiredCommands = []struct {
 	{command{"CONFIG", "GET", "port"}, true, "the agent cannot manage the server"},
 	{command{"CONFIG", "SET", "quorate-probe", ""}, true, "the agent cannot promote or demote the server"},
 	{command{"REPLICAOF", "127.0.0.1", "quorate-probe"}, true, "the agent cannot promote or demote the server"},
-	{command{"CLIENT", "KILL", "ADDR", "0.0.0.0:0"}, true, "the agent cannot disconnect clients after a demotion"},
+	{command{"CLIENT", "KILL", "ADDR", "0.0.0.0:0"}, true, "clients would stay connected after a demotion"},
 	{listSource, false, "the agent cannot verify the addresses that replicas announce"},
-	{getMark, false, "the agent cannot determine the server's replication position after a restart"},
+	{getMark, false, "a restart would leave the server's replication position unknown"},
 	{
 		command{"BGSAVE", "quorate-probe"},
 		false,
-		"after a failover, the agent cannot take a snapshot to preserve unreplicated writes",
+		"the agent would be unable to save unreplicated writes in a failover",
 	},
-	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent cannot shut the server down cleanly, and has to use " +
-		"SIGKILL"},
+	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent would have to stop the server with SIGKILL"},
 }
 
 // commandCheck is the result of the last probe of the required commands. The probes count as errors
@@ -153,9 +152,9 @@ func (s *server) checkSettings(st serverState, findings *report) {
 			"Set masterauth")
 	}
 	if !s.Synchronous && st.settings.number("min-replicas-to-write") > 0 {
-		findings.addWarning("min-replicas-to-write is set, so a new primary rejects writes until a replica connects. " +
-			"Set min-replicas-to-write to 0, or set `synchronous: true` in agent.yaml so that the agent manages the " +
-			"setting")
+		findings.addWarning("min-replicas-to-write is set, so a new primary would reject writes until a replica " +
+			"connects. Set min-replicas-to-write to 0, or set `synchronous: true` in agent.yaml so that the agent " +
+			"manages the setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
 		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. Set "+
@@ -180,8 +179,8 @@ func (s *server) checkSettings(st serverState, findings *report) {
 }
 
 // SentinelWarning is the warning about a server that a Sentinel monitors.
-const SentinelWarning = "a Sentinel monitors the server, and may promote a replica without the lease. " +
-	"Stop all Sentinels that monitor this server"
+const SentinelWarning = "a Sentinel monitors the server, and could cause split-brain by promoting a replica on its " +
+	"own. Stop all Sentinels that monitor this server"
 
 // checkSentinels warns of Sentinels, which subscribe to a channel on every server that they
 // monitor. The check is skipped if the agent may not run PUBSUB.

@@ -113,9 +113,9 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. The snapshot "+
-				"preserves local writes that the primary %s may lack. Fix the error, or accept losing those writes "+
-				"by setting `discard_diverged_data: true` in agent.yaml",
+			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. "+
+				"The snapshot is needed to preserve local writes that the primary %s may lack. "+
+				"Fix the error, or accept losing those writes by setting `discard_diverged_data: true` in agent.yaml",
 				err, holder.Member)
 		}
 		lost += ". The member's previous data is saved in " + file

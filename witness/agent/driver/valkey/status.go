@@ -104,7 +104,7 @@ func (s *server) statusAfterError(ctx context.Context, err error) (driver.Status
 // ineligible. It acts at once, because a replica is about to copy the server's data, which may be
 // empty.
 func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (driver.Status, error) {
-	const problem = "the server may have lost its data in a restart, and it came up writable. " + startAdvice
+	const problem = "the server restarted as a writable primary and may have lost its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
 		return driver.Status{}, fmt.Errorf("the server could not be demoted to a replica: %s. "+

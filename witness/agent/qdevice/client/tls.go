@@ -53,7 +53,7 @@ func verifyServerCert(chain []*x509.Certificate, roots *x509.CertPool, now time.
 	}
 	if now.After(leaf.NotAfter) || now.Before(leaf.NotBefore) {
 		warn(fmt.Sprintf("the certificate of the witness has expired or is not valid yet. It is valid from %s to %s. "+
-			"The connection is still allowed. Check the clock, or replace the certificate",
+			"The proxy connects anyway. If this host's clock is correct, replace the certificate",
 			leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly)))
 		// The chain is still verified, as of the middle of the certificate's validity period.
 		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)

@@ -64,7 +64,7 @@ func (i *Injector) prepareFault(ctx context.Context, request *api.TaskFault) (f 
 	isDurationValid := request.Seconds >= 1 && request.Seconds <= api.MaxFaultDuration.Seconds()
 	isDelayValid := request.DelaySeconds >= 0 && request.DelaySeconds <= api.MaxFaultDelay.Seconds()
 	if !isDurationValid || !isDelayValid {
-		return f, fmt.Errorf("the fault was not applied, because it exceeds the agent's limits. "+
+		return f, fmt.Errorf("the drill's network fault was not applied, because it exceeds the agent's limits. "+
 			"A fault must last between 1s and %s, and can add a delay of at most %s",
 			api.MaxFaultDuration, api.MaxFaultDelay)
 	}
@@ -129,7 +129,7 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 	}
 	responding := len(measureTargets(ctx, f.targets, baselineTimeout))
 	if responding == 0 {
-		return "", errors.New("this host is still isolated. The simulated fault was removed, but neither the " +
+		return "", errors.New("the network is still cut off. The simulated fault was removed, but neither the " +
 			"witnesses nor the other members respond. Check the network and the firewall of this host")
 	}
 	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can now reach %d of the %d witness "+

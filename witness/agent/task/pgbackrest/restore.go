@@ -100,7 +100,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	existedBefore := func(name string) bool { return slices.Contains(before.histories, name) }
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
 		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. "+
-			"Production standbys could switch to that timeline. "+
+			"If the test created it, production standbys could wrongly follow that timeline. "+
 			"If production had a failover or switchover during the test, keep the file. "+
 			"Otherwise, remove the file from %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{

@@ -68,7 +68,7 @@ func (c *session) handleFrame(frame wire.Frame) *connEnd {
 		// An echo reply renews the client's lease on its vote. An isolated witness must not send
 		// one, because the other witnesses may be giving the vote to another partition.
 		if !c.server.contact.isFresh() {
-			return droppedEnd("no contact with the Raft leader")
+			return droppedEnd("this witness has no contact with the Raft leader")
 		}
 		c.send(m.Reply())
 		return nil
@@ -243,7 +243,7 @@ func (c *session) onInit(msg wire.Init) *connEnd {
 		return end
 	}
 	if !c.server.contact.isFresh() {
-		return droppedEnd("no contact with the Raft leader")
+		return droppedEnd("this witness has no contact with the Raft leader")
 	}
 	// These fields are set before the log replies. The INIT may be committed whatever happens to
 	// this connection, and the end of the session must then be submitted too.

@@ -29,13 +29,14 @@ func newMetrics(s *Server) metrics {
 		sent:     counter("messages_sent_total", "Number of messages sent to corosync-qdevice clients."),
 		batch: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "quorate_qnetd_batch_messages",
-			Help: "Number of client messages in each Raft log entry.",
+			Help: "Number of corosync-qdevice messages in each Raft log entry.",
 			Buckets: prometheus.ExponentialBuckets(1,
 				2, 9), // This covers 1 to maxBatchSize.
 		}),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "quorate_qnetd_commit_duration_seconds",
-			Help: "Time between sending a batch of client messages to the Raft leader and receiving the result.",
+			Help: "Time between sending a batch of corosync-qdevice messages to the Raft leader and receiving the " +
+				"result.",
 			Buckets: prometheus.ExponentialBuckets(0.001,
 				2, 13), // This covers 1 ms to proposeTimeout.
 		}),

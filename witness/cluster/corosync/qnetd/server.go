@@ -187,7 +187,7 @@ func (s *Server) listenWhileInContact(ctx context.Context) error {
 				"limit", s.ContactTimeout)
 			// An ffsplit client then gives up its vote at once, instead of after up to two
 			// heartbeat intervals.
-			s.dropAll("no contact with the Raft leader")
+			s.dropAll("this witness has no contact with the Raft leader")
 		}
 		wait := contactCheckInterval
 		if l != nil {

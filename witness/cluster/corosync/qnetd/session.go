@@ -154,7 +154,7 @@ func (c *session) serve() {
 	c.server.removeSession(c)
 	// Only a client that has named a cluster counts as refused. A port scan does not.
 	if c.wasRefused {
-		c.denyClient("unknown cluster or certificate")
+		c.denyClient("the client's handshake was rejected. Check its corosync cluster name and its certificate")
 	}
 	if c.wasRefused && c.server.OnRefused != nil {
 		c.server.OnRefused(c.requestedCluster, c.addr, end.reason)
@@ -262,7 +262,7 @@ func (c *session) writeLoop(done <-chan struct{}) {
 			// handleFrame checked it, the reply may have waited in the queue, or the process may
 			// have been paused.
 			if o.isEchoReply && !c.server.contact.isFresh() {
-				c.dropConn(corosync.EndDropped, "no contact with the Raft leader")
+				c.dropConn(corosync.EndDropped, "this witness has no contact with the Raft leader")
 				return
 			}
 			c.mu.Lock()

@@ -218,8 +218,8 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		}
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
 			//nolint:staticcheck // The message starts with a proper name.
-			return fmt.Errorf("Patroni would prefer %s, which has more WAL. However, the data of %[1]s has diverged "+
-				"from the primary",
+			return fmt.Errorf("Patroni will not promote it while %s has more WAL. "+
+				"However, the data of %[1]s has diverged from the primary",
 				other.Name)
 		}
 	}

@@ -79,7 +79,7 @@ export function confirmOffButton(step, { can_confirm_off: permittedHosts, needs_
   const operation = {
     title: `Confirm that ${host} is off`,
     text:
-      'The witnesses cannot verify your confirmation, and will act on it. ' +
+      'The witnesses cannot verify your confirmation, and will treat the host as off. ' +
       `If ${host} is still running, two primaries can accept writes (split-brain), and data can be lost.`,
     isDestructive: true,
     fields: () => html`${step.text && html`<p>${toSentenceCase(step.text)}</p>`}
@@ -98,7 +98,7 @@ export function confirmOffButton(step, { can_confirm_off: permittedHosts, needs_
 export function maintenanceButton({ cluster }) {
   const { name } = cluster
   const [label, verb, text] = cluster.maintenance
-    ? ['End maintenance', 'resume', `The agents manage ${name} again. If the primary has failed, a failover starts.`]
+    ? ['End maintenance', 'resume', `Automatic failover of cluster ${name} resumes. If the primary has failed, a failover starts.`]
     : [
         'Start maintenance',
         'pause',

@@ -47,7 +47,7 @@ const siteColumns = site => ({ gridColumn: `${site.firstSlot} / span ${site.slot
 function describeMember(member, site) {
   const role = member.role === 'absent' ? 'not reporting' : member.role
   if (isOutdated()) return { tone: 'idle', label: `last known: ${role}` }
-  if (member.host_status === 'fence-lost') return { tone: 'bad', label: 'fenced, but may write' }
+  if (member.host_status === 'fence-lost') return { tone: 'bad', label: 'fenced, might still write' }
   if (member.host_status === 'fenced') return { tone: 'bad', label: 'fenced' }
   if (site.down || member.host_status === 'unreachable') {
     return { tone: 'bad', label: member.role === 'primary' ? 'primary, unreachable' : 'unreachable' }
@@ -137,7 +137,7 @@ function renderLink(primary, member, lane, lagUnit) {
 
 function renderImpact(impact) {
   const duration = impact.seconds > 0 ? `, about ${formatDuration(Math.max(1, Math.round(impact.seconds)))}` : ''
-  const caveat = impact.assumption ? ' (relies on an assumption)' : impact.untested ? ' (untested device)' : ''
+  const caveat = impact.assumption ? ' (assumes that the old primary stops)' : impact.untested ? ' (untested device)' : ''
   const dataLoss = impact.outcome === 'fails-over' && `Data loss: ${impact.data_loss.text}`
   return html`<span class="prediction">
     <${Status} status=${impact.outcome}>${outcomeLabels[impact.outcome]}${duration}${caveat}<//> ${dataLoss}</span>`

@@ -39,7 +39,7 @@ function describeState({
   }
   // During a site failure, the state of the cluster follows a sentence that only names the site.
   const { summary } = splitSummary(health.reason?.replace(/^site \S+ is unreachable\. Failover status: /, ''))
-  return unobserved ? `${summary} The witnesses cannot tell whether it runs.` : summary
+  return unobserved ? `${summary} The witnesses cannot tell whether the cluster is still running.` : summary
 }
 
 const describeCluster = cluster => [describeState(cluster), describeCompletedRun(cluster)].filter(Boolean).join(' ')

@@ -53,7 +53,7 @@ const oldPrimaryTexts = {
   'observed-off': 'was fenced (powered off)',
   'feeds-off': 'was fenced (power feeds off)',
   storage: 'was fenced from its storage',
-  'self-fenced': 'had time to fence itself',
+  'self-fenced': 'has had time to be reset by its watchdog',
   'sync-replication': 'cannot commit alone (synchronous replication)',
   'confirmed-by-operator': 'was confirmed off by an operator',
   assumed: 'is only assumed to have stopped',

@@ -17,7 +17,7 @@ const products = {
   patroni: {
     name: 'PostgreSQL (Patroni)',
     guide: 'patroni.md',
-    text: 'Copy patroni.yml from each member, and pass the files to this command. It writes a script that moves each member to the witnesses.',
+    text: 'Copy patroni.yml from each member, and pass the files to this command. It writes a script that makes each member use the witnesses as its DCS, in place of etcd.',
     command: `witnessctl cluster adopt db1.yml db2.yml ${sites} --site-failover sync ${bmcs}`,
   },
   mariadb: {

@@ -72,12 +72,12 @@ export function Audit({ params }) {
       ${a.warnings?.map(text => html`<p>${renderStatus('warning')} ${text}</p>`)}
       ${renderFacts({
         'Latest event': a.last,
-        'Archived on this witness': a.archived && `${a.first} to ${a.archived}`,
+        'Archived on this witness': a.archived && `events ${a.first} to ${a.archived}`,
         'Latest hash': a.head && html`<code>${a.head}</code>`,
       })}
       <${Table} rows=${a.signers} columns=${{
         Witness: s => s.witness,
-        'Signed up to': s => `event ${s.seq ?? 0}`,
+        'Last signed event': s => `${s.seq ?? 0}`,
         Time: s => formatTime(s.time),
         Key: s => html`<code>${s.key}</code>`,
       }} />

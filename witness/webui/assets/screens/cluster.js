@@ -140,7 +140,7 @@ const renderForecast = overview => html`
         s =>
           html`<details key=${s.id}><summary>${failureName(s)}: cause and next steps</summary><p>${s.summary}</p>${renderNextSteps(s.next_steps)}</details>`,
       )}
-    ${forecast.findings.length > 0 && html`<details><summary>Rules for this forecast</summary>${renderRules(forecast.findings)}</details>`}`}<//>`
+    ${forecast.findings.length > 0 && html`<details><summary>Rules behind this forecast</summary>${renderRules(forecast.findings)}</details>`}`}<//>`
 
 // A device that does not work has a raw error as its text.
 const renderDeviceText = ({ status, text }) =>

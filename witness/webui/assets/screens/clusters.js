@@ -46,7 +46,7 @@ export function Clusters({ params }) {
           Status: c => renderStatus(c.status),
           Reason: c => html`<${Reason} text=${c.reason} />`,
           Primary: c => c.primary,
-          'Failover after a loss of': renderFailoverOutcomes,
+          'Failover forecast': renderFailoverOutcomes,
           Objectives: formatObjectives,
           'Last drill': renderLastDrill,
         }} />

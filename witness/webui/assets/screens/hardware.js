@@ -31,7 +31,7 @@ export function Hardware() {
           Host: h => html`${link(url`#/hardware/${h.host}`, h.host)} <small>${h.model}</small>`,
           Power: h => renderArea(h.power),
           Storage: h => renderArea(h.storage),
-          'Last attempt to read': h => formatTime(h.read_at) || 'none',
+          'Last BMC query': h => formatTime(h.read_at) || 'none',
         }} />`}<//>`}<//>
     ${
       hasPermission('read') &&
@@ -77,7 +77,7 @@ export function HostHardware({ names: [name] }) {
       renderFacts({
         Model: h.model ?? 'unknown',
         'Fence device': h.device,
-        'Last attempt to read': h.read_at ? `${formatTime(h.read_at)} by ${h.witness}` : 'none',
+        'Last BMC query': h.read_at ? `${formatTime(h.read_at)} by ${h.witness}` : 'none',
       })}<//>
     <div class="pair">${renderParts('Power supplies', 'power')}${renderParts('Storage', 'storage')}</div>`
 }

@@ -25,7 +25,7 @@ const statusLabels = { approval: 'waiting for approval' }
 function listSteps({ status, approvals, kind }) {
   const hasFailed = status === 'refused' || status === 'failed'
   const steps = [{ label: 'Submitted', tone: 'good' }]
-  if (status === 'approval') steps.push({ label: 'Waiting for a second user…', tone: 'warn' })
+  if (status === 'approval') steps.push({ label: 'Waiting for a second user to approve…', tone: 'warn' })
   else if (approvals?.length && !hasFailed) steps.push({ label: 'Approved', tone: 'good' })
   const name = requestNames[kind] ?? kind
   if (hasFailed) return [...steps, { label: `${name} ${status}`, tone: 'bad' }]

@@ -184,7 +184,7 @@ const trimDuration = text => text.replace(/(?<=[hm])(0m)?0s$/, '')
 
 const renderContacts = spec => html`
   <section><h2>Contacts</h2>
-    ${renderFacts({ Owner: spec.owner ?? notSet, 'May declare an outage': spec.outage_declared_by?.join(', ') ?? notSet })}
+    ${renderFacts({ Owner: spec.owner ?? notSet, 'Authorized to declare an outage': spec.outage_declared_by?.join(', ') ?? notSet })}
     <${Table} rows=${spec.escalation} empty="No escalation path is configured." columns=${{
       'Escalate to': step => step.contact,
       When: step => (step.after ? `after ${trimDuration(step.after)}` : 'immediately'),

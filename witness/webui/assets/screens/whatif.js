@@ -58,9 +58,9 @@ export function WhatIf({ params }) {
 const renderImpacts = impacts =>
   html`<${Shortened} rows=${impacts.toSorted((a, b) => (a.order ?? impacts.length + 1) - (b.order ?? impacts.length + 1))}>${rows => html`
     <${Table} rows=${rows} id=${i => i.component} columns=${{
-      'In order of recovery': i => html`${i.order && `${i.order}. `}${componentLink(i.component)}`,
+      'Name (in recovery order)': i => html`${i.order && `${i.order}. `}${componentLink(i.component)}`,
       Outcome: i =>
-        html`${renderStatus(i.outcome)}${i.assumption ? ' (relies on an assumption)' : i.untested && ' (untested device)'}`,
+        html`${renderStatus(i.outcome)}${i.assumption ? ' (assumes that the old primary stops)' : i.untested && ' (untested device)'}`,
       Outage: formatOutage,
       'Data loss': i => i.data_loss.text,
       RTO: i => renderVerdict(i.rto),
