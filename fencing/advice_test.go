@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/must"
 )
 
 // During a site failure the fence device is unreachable and its settings are correct.
@@ -38,4 +39,26 @@ func TestAdviceFitsTheFailure(t *testing.T) {
 			}
 		})
 	}
+}
+
+type storageDevice struct{ fencing.Device }
+
+func (storageDevice) FencesStorage() {}
+
+func TestFailedStorageFenceIsNotCalledAPowerOff(t *testing.T) {
+	newStuck := func() fencing.Device { return &scriptedDevice{state: constantState(fencing.PowerOn)} }
+	for want, device := range map[string]fencing.Device{
+		"did not confirm the storage fence": newStuck(),
+		"Check the health of the storage":   newStuck(),
+		"was not fenced":                    fencing.NewUnusableDevice("ceph", errors.New("wrong key")),
+	} {
+		reason := powerOff(t, fencing.Level{storageDevice{device}}).Reason
+		must.Contain(t, reason, want, "may still write to its storage")
+		must.Equal(t, strings.Contains(reason, "power"), false, reason)
+	}
+	afterBMC := powerOff(t, fencing.Level{newStuck()}, fencing.Level{storageDevice{newStuck()}})
+	must.Contain(t, afterBMC.Reason, "may still be running", "the power state of the host")
+
+	unblock := powerOn(t, fencing.Level{storageDevice{&scriptedDevice{state: constantState(fencing.PowerOff)}}})
+	must.Contain(t, unblock.Evidence.Devices[0].Error, "the removal of the storage fence")
 }

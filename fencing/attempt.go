@@ -121,8 +121,20 @@ func (a *attempt) reconfirm(ctx context.Context, until time.Time) error {
 // last for Timing.Linger.
 func (a *attempt) deadline() time.Time { return a.evidence.Started.Add(a.limit) }
 
+func (a *attempt) fencesStorage() bool {
+	_, ok := a.dev.(StorageDevice)
+	return ok
+}
+
 func (a *attempt) timeoutError(limit time.Duration) error {
-	return fmt.Errorf("the device did not confirm power-%s within %v", a.want, limit)
+	change := "power-" + string(a.want)
+	switch {
+	case a.fencesStorage() && a.want == PowerOff:
+		change = "the storage fence"
+	case a.fencesStorage():
+		change = "the removal of the storage fence"
+	}
+	return fmt.Errorf("the device did not confirm %s within %v", change, limit)
 }
 
 // driveUntilConfirmed reads the device repeatedly, starting from the given reading, and sends
@@ -332,6 +344,10 @@ func (a *attempt) recordDeviceTime() {
 // failureError returns the error of an attempt that gives up. It adds the last reading and the
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
+	if a.fencesStorage() {
+		return fmt.Errorf("%w (commands sent: %d, last state %q)",
+			cause, a.commandCount, clipText(a.lastReading.Raw, maxRaw))
+	}
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
 		cause = fmt.Errorf("%w. The device reports off, but no power-off command was accepted. The host could "+
 			"therefore start again", cause)

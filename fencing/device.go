@@ -298,6 +298,14 @@ type PassiveDevice interface {
 	Passive()
 }
 
+// StorageDevice is a [Device] that blocks the host's access to its storage instead of switching its
+// power. The interface only selects the wording of failures. The evidence comes from the readings.
+type StorageDevice interface {
+	Device
+	// FencesStorage only marks the type, and does nothing.
+	FencesStorage()
+}
+
 // activeDevices returns a copy of the level without its passive devices.
 func (l Level) activeDevices() Level {
 	return slices.DeleteFunc(slices.Clone(l), func(d Device) bool {

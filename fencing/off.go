@@ -59,13 +59,17 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 			"%s is confirmed off. Fencing level %d (%s) reported off %s.",
 			host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
 	}
+	refused, unknown := "was not powered off and may still be running", "may still be running"
+	if op.hasOnlyStorageFailures() {
+		refused = "was not fenced and may still write to its storage"
+		unknown = "may still write to its storage"
+	}
 	if !op.commandSent {
 		return op.buildResult(Refused, EvidenceUnknown, 0, fmt.Sprintf(
-			"%s was not powered off and may still be running. %s.%s",
-			host.Name, op.describeFailures(), op.operatorAdvice()))
+			"%s %s. %s.%s", host.Name, refused, op.describeFailures(), op.operatorAdvice()))
 	}
 	result := op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
-		"%s may still be running. %s.%s", host.Name, op.describeFailures(), op.operatorAdvice()))
+		"%s %s. %s.%s", host.Name, unknown, op.describeFailures(), op.operatorAdvice()))
 	result.SlowOffTimeout = op.slowOffTimeout
 	return result
 }
@@ -111,6 +115,8 @@ type operation struct {
 	misconfigured bool // misconfigured is true if a device failed with ErrPermanent.
 	// passiveFailures counts the failureReasons that come from a PassiveDevice.
 	passiveFailures int
+	// storageFailures counts the failureReasons that come from a StorageDevice.
+	storageFailures int
 
 	slowOffTimeout time.Duration // slowOffTimeout becomes Result.SlowOffTimeout.
 }
@@ -160,6 +166,9 @@ func (op *operation) recordRun(r *deviceRun) {
 
 // classifyFailure records the kind of failure, which decides the advice to the operator.
 func (op *operation) classifyFailure(r *deviceRun) {
+	if r.fencesStorage() {
+		op.storageFailures++
+	}
 	_, passive := r.dev.(PassiveDevice)
 	switch {
 	case passive: // The error of a passive device already tells the operator what to do.
@@ -169,6 +178,11 @@ func (op *operation) classifyFailure(r *deviceRun) {
 	case r.unresponsive:
 		op.unreachable = true
 	}
+}
+
+// hasOnlyStorageFailures reports whether a storage fence has failed and no power-off was tried.
+func (op *operation) hasOnlyStorageFailures() bool {
+	return op.storageFailures > 0 && op.storageFailures+op.passiveFailures == len(op.failureReasons)
 }
 
 // operatorAdvice returns the next step after a power-off that was not confirmed. An unreachable
@@ -182,10 +196,13 @@ func (op *operation) operatorAdvice() string {
 		advice += " Correct the device settings or the privileges of the device's user, then fence again."
 	}
 	onlyPassive := op.passiveFailures > 0 && op.passiveFailures == len(op.failureReasons)
-	if !op.unreachable && !op.misconfigured && !onlyPassive {
-		advice += " Check the fence device and the power state of the host, then fence again."
+	switch {
+	case advice != "" || onlyPassive:
+		return advice
+	case op.hasOnlyStorageFailures():
+		return " Check the health of the storage cluster, then fence again."
 	}
-	return advice
+	return " Check the fence device and the power state of the host, then fence again."
 }
 
 // closeDevice logs out of a device in the background, so that the next level is not delayed. It

@@ -29,6 +29,11 @@ type Device struct {
 // Name implements [fencing.Device].
 func (d *Device) Name() string { return d.config.Name }
 
+var _ fencing.StorageDevice = (*Device)(nil)
+
+// FencesStorage implements [fencing.StorageDevice].
+func (d *Device) FencesStorage() {}
+
 // Addresses returns the configured servers to which the witness connects, as HOST:PORT.
 func (d *Device) Addresses() []string { return d.servers }
 

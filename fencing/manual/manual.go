@@ -88,7 +88,10 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 }
 
 // Off switches nothing. It returns a permanent error with the instructions for the operator.
-func (d *Device) Off(context.Context) error { return d.manualActionError("manual power-off") }
+func (d *Device) Off(context.Context) error {
+	return fmt.Errorf("%w. If you have powered off the host, confirm that with `witnessctl fence confirm-off`",
+		d.manualActionError("manual power-off"))
+}
 
 // On switches nothing. It returns a permanent error with the instructions for the operator.
 func (d *Device) On(context.Context) error { return d.manualActionError("manual power-on") }
@@ -100,8 +103,7 @@ func (d *Device) manualActionError(action string) error {
 	if d.config.Contact != "" {
 		text += " (contact: " + d.config.Contact + ")"
 	}
-	return fmt.Errorf("%w: %s. If you have powered off the host, confirm that with `witnessctl fence "+
-		"confirm-off`", fencing.ErrPermanent, text)
+	return fmt.Errorf("%w: %s", fencing.ErrPermanent, text)
 }
 
 // Check warns that this fencing level requires an operator.

@@ -38,3 +38,10 @@ func TestSettings(t *testing.T) {
 		t.Error(d, err)
 	}
 }
+
+func TestPowerOnDoesNotAdviseConfirmOff(t *testing.T) {
+	text := fencetest.Open(t, manual.New, manual.Config{Instructions: "rack 4"}).On(t.Context()).Error()
+	if !strings.Contains(text, "rack 4") || strings.Contains(text, "confirm-off") {
+		t.Error(text)
+	}
+}
