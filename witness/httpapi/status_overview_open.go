@@ -105,7 +105,7 @@ func viewRequestApproval(
 	s := v.State
 	who := callerOf(ctx).identity
 	text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s",
-		message.ActionName(string(r.Kind)), r.Host+r.Cluster, requestReason(r.Reason))
+		message.ActionName(cluster.FencingKind(r.Kind, r.AllowStorage)), r.Host+r.Cluster, requestReason(r.Reason))
 	out := api.PendingApproval{
 		Request:     id,
 		Text:        escape.Line(text),

@@ -29,7 +29,7 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 			if f := &p.Overrides[i]; f.Expires == 0 {
 				c := alert.NewCondition(alert.PoolOverride, p.Name,
 					"pool %s has a manual override with no expiry (%s). It was set by %s, who gave the reason %q",
-					p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
+					p.Name, describeOverride(f), f.By, f.Reason)
 				add(withSteps(c, api.Remedy{
 					Text:    "remove the override when it is no longer needed:",
 					Command: removeOverrideCommand(p.Name, f),
@@ -60,6 +60,19 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		}
 	}
 	return out
+}
+
+// describeOverride returns the effect of an override on its pool, as a clause.
+func describeOverride(override *entry.Override) string {
+	switch override.State {
+	case entry.OverrideHold:
+		return "its DNS responses are frozen"
+	case entry.OverridePrepare:
+		return "its TTL is lowered"
+	case entry.OverridePrimary:
+		return "DNS prefers target " + override.Target
+	}
+	return "target " + override.Target + " is treated as " + override.State
 }
 
 // poolCondition returns the condition for a pool in which at least one target is down. Its possible

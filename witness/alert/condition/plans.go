@@ -28,7 +28,7 @@ func requestConditions(s *witness.State) (out []alert.Condition) {
 		}
 		c := withCluster(s, name, alert.NewCondition(alert.ApprovalPending, fmt.Sprint("request/", id),
 			"request %d by %s (%s of %s) is waiting for approval from a second user. The requester's reason: %s",
-			id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
+			id, r.By, message.ActionName(cluster.FencingKind(r.Kind, r.AllowStorage)), r.Host+r.Cluster, r.Reason))
 		c.Host = r.Host
 		c.NextSteps = health.ApprovalSteps(id)
 		// While the cluster has no primary, group the pending approval into the alert about that
