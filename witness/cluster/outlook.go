@@ -33,6 +33,9 @@ type Assessment struct {
 	Cause     string
 	Reason    string
 	NextSteps []api.Remedy
+
+	// lacksSuccessor is true if no member could be promoted, so a manual failover would not help.
+	lacksSuccessor bool
 }
 
 // partialCauses orders the causes of a partial health status by which is reported first.
@@ -92,7 +95,10 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	// The assessments are in the order host, host and BMC, site. The first scenario that needs an
 	// operator is reported, which would hide the site failure.
 	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Reason == assessments[1].Reason
-	if isHostAndBMC && outlook.Site == health.OutcomeManual {
+	switch {
+	case isHostAndBMC && assessments[2].lacksSuccessor:
+		worst.Reason += ". A site failure would leave no member to promote"
+	case isHostAndBMC && outlook.Site == health.OutcomeManual:
 		worst.Reason += ". A site failure would also need a manual failover"
 	}
 	conjunction := "and"
@@ -183,11 +189,16 @@ func (v View) AssessFailure(c *Cluster, failure *Failure, evidence []EvidenceSta
 	}
 	if model, ok := c.kind.(FailureModel); ok && (len(failure.Hosts) > 1 || !c.Traits().SinglePrimary) {
 		if err := model.CheckSuccessor(v, c, failure); err != nil {
+			effect := "need a manual failover"
+			if c.Traits().SinglePrimary {
+				effect = "stop the cluster"
+			}
 			return Assessment{
-				Outcome:   health.OutcomeManual,
-				Cause:     health.CauseManualFailover,
-				Reason:    fmt.Sprintf("%s would need a manual failover. Reason: %v", failure, err),
-				NextSteps: failure.placementSteps(c),
+				Outcome:        health.OutcomeManual,
+				Cause:          health.CauseManualFailover,
+				Reason:         fmt.Sprintf("%s would %s. Reason: %v", failure, effect, err),
+				NextSteps:      failure.placementSteps(c),
+				lacksSuccessor: c.Traits().SinglePrimary,
 			}
 		}
 	}

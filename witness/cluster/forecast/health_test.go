@@ -294,6 +294,13 @@ func TestHealthAgreesWithTrials(t *testing.T) {
 	}
 }
 
+func TestNoManualFailoverIsPromisedWithoutASuccessor(t *testing.T) {
+	l := assignSites(newDemo(t, nil, deviceTested), "aaa", "abc")
+	must.Contain(t, l.View().Health("demo").Reason, "A site failure would leave no member to promote")
+	must.Contain(t, enableSynchronousMode(l, "pg2").View().Health("demo").Reason,
+		"would stop the cluster. Reason: no member outside the failed site could be promoted")
+}
+
 func BenchmarkHealth(b *testing.B) {
 	v := enableSynchronousMode(assignSites(newDemo(b, nil, deviceTested), "abc", "abc"), "pg2").View()
 	for b.Loop() {

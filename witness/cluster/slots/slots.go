@@ -166,6 +166,9 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 			out.Reason = fmt.Sprintf("on %s, %s", member, err)
 			out.Remedy = "If the slot is new, wait until it has been copied. " +
 				"Otherwise, check the logs of PostgreSQL and its cluster manager on " + member
+			if errors.Is(err, errLeftOver) {
+				out.Remedy = "Call pg_drop_replication_slot for this slot on " + member
+			}
 			return
 		}
 		if !report.HotStandbyFeedback {
@@ -203,6 +206,11 @@ func checkPermanentCopy(name string, onReplica []api.ReportedSlot) error {
 	return nil
 }
 
+// errLeftOver follows the name of a slot that PostgreSQL never replaces with a synchronized copy.
+var errLeftOver = errors.New("is left over from when this member was primary. " +
+	"After a promotion, this outdated slot would send its consumer the same changes again. " +
+	"Drop the slot on this member, so that PostgreSQL can synchronize it from the current primary")
+
 // CheckSyncedCopy returns an error unless a replica's slots include a copy of the named failover
 // slot from which logical replication could continue after a promotion. Failover slots exist in
 // PostgreSQL 17 and later.
@@ -212,9 +220,7 @@ func CheckSyncedCopy(name string, onReplica []api.ReportedSlot) error {
 	case i < 0:
 		return errors.New(name + " is missing (check sync_replication_slots)")
 	case !onReplica[i].Synced:
-		return errors.New(name + " is left over from when this member was primary. " +
-			"After a promotion, this outdated slot would send its consumer the same changes again. " +
-			"Drop the slot on this member, so that PostgreSQL can synchronize it from the current primary")
+		return fmt.Errorf("%s %w", name, errLeftOver)
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:

@@ -1,6 +1,7 @@
 package slots_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/test/lab/memlog"
@@ -54,6 +55,8 @@ func TestSlotSurvivesOnlyWithAUsableCopyOnEveryCandidate(t *testing.T) {
 			must.Equal(t, len(got.Slots), 1, got)
 			must.Equal(t, got.Slots[0].Survives, tc.want, got)
 			must.Contain(t, got.Slots[0].Reason, tc.reason)
+			advisesDrop := strings.HasPrefix(got.Slots[0].Remedy, "Call pg_drop_replication_slot")
+			must.Equal(t, advisesDrop, tc.reason == "left over", got)
 		})
 	}
 }
