@@ -236,13 +236,16 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 func (tx Tx) closeClusterAccess(c CloseClusterAccess) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 && !tx.State.HasPrincipals() {
-		return entry.Errorf(entry.CodeNotFound,
+		return entry.Errorf(entry.CodeConflict,
 			"access control cannot be enforced yet, so nothing was changed. Create an admin with `witnessctl access "+
 				"grant` first")
 	}
+	if i < 0 && slices.Contains(tx.State.Scopes.ActiveClusterNames(), c.Cluster) {
+		return entry.Errorf(entry.CodeConflict,
+			"nothing was changed, because cluster %q already requires credentials", c.Cluster)
+	}
 	if i < 0 {
-		return entry.Errorf(entry.CodeNotFound,
-			"nothing was changed, because cluster %q already requires credentials or does not exist", c.Cluster)
+		return entry.Errorf(entry.CodeNotFound, "nothing was changed, because cluster %q was not found", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Emit(entry.Event{

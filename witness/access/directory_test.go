@@ -69,6 +69,8 @@ func TestOpenClusters(t *testing.T) {
 	if caller, ok := old.State().AnonymousCaller(); !ok || !caller.AuthDisabled {
 		t.Errorf("got %+v (%v) before any principal is configured, want access control to be disabled", caller, ok)
 	}
+	old.ExpectRejectedAs(entry.CodeConflict, "", access.CloseClusterAccess{Cluster: "crm", By: "root"},
+		"Create an admin")
 	old.MustApply(old.SetPrincipalCommand("root", access.KindUser, "admin"))
 	caller, ok := old.State().AnonymousCaller()
 	if !ok || caller.AuthDisabled {
@@ -86,6 +88,8 @@ func TestOpenClusters(t *testing.T) {
 	check(access.PermissionSwitchover, access.Target{Cluster: "crm"}, false)
 	check(access.PermissionConfigure, access.Target{}, false)
 	old.MustApply(access.CloseClusterAccess{Cluster: "crm", By: "root"})
+	old.ExpectRejectedAs(entry.CodeConflict, "", access.CloseClusterAccess{Cluster: "crm", By: "root"}, "already")
+	old.ExpectRejectedAs(entry.CodeNotFound, "", access.CloseClusterAccess{Cluster: "none", By: "root"}, "not found")
 	caller, _ = old.State().AnonymousCaller()
 	check(access.PermissionKeys, access.Target{Cluster: "crm"}, false)
 	old.MustApply(access.CloseClusterAccess{Cluster: "pay", By: "root"})

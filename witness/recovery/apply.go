@@ -132,11 +132,13 @@ func (b *State) validateStart(c *StartCommand) *entry.Error {
 // validateSteps returns an error if an execution from the Raft log is too large or has a malformed
 // step. The rest of the state machine relies on these checks.
 func (e *Execution) validateSteps() *entry.Error {
-	isTooLarge := len(e.Steps) > 2*maxSteps || len(e.Targets) > maxClusters
-	isInvalidFollowUp := e.Mode == ModeAfterFailover && len(e.Targets) != 1
-	if isTooLarge || isInvalidFollowUp {
+	const maxExecutionSteps = 2 * maxSteps
+	if len(e.Steps) > maxExecutionSteps || len(e.Targets) > maxClusters {
 		return entry.Errorf(entry.CodeInvalid, "an execution can have at most %d steps and %d clusters",
-			maxSteps, maxClusters)
+			maxExecutionSteps, maxClusters)
+	}
+	if e.Mode == ModeAfterFailover && len(e.Targets) != 1 {
+		return entry.Errorf(entry.CodeInvalid, "an execution that follows a failover must have exactly one cluster")
 	}
 	seen := map[string]bool{}
 	for _, s := range e.Steps {

@@ -117,9 +117,9 @@ func (s *Keyring) DataKeyVersion() uint64 {
 func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"another rotation of the encryption key finished first and created key version %d. "+
-				"Check `witnessctl secrets status` before you try again",
-			tx.State.DataKeyVersion())
+			"version %d of the encryption key was not added, because the next version must be %d. "+
+				"Another rotation may have finished first. Check `witnessctl secrets status` before you try again",
+			c.Version, tx.State.DataKeyVersion()+1)
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
