@@ -186,7 +186,7 @@ func (r *dhcpRack) checkRemoteChanges() {
 	r.expectCtlOutput("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*; name: `)
 	r.expectCtlOutput("appliance set w3 dns=10.0.2.101 'syslog=udp 10.0.2.100'", "is healthy and has kept")
 	r.expectCtlOutput("appliance set w3 gateway=10.0.2.99 --timeout 30s",
-		`(?s)rolled back to its previous settings.*Cause:\s+gateway: the address does not respond`)
+		`(?s)rolled back to its previous settings.*Cause:.*gateway: the address does not respond`)
 	r.transcript = nil
 	for _, change := range []string{"ntp=10.0.2.101", "gateway=10.0.2.101", "address=10.0.2.23/24"} {
 		r.expectCtlOutput("appliance set w3 "+change, "is healthy and has kept")

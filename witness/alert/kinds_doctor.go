@@ -12,8 +12,8 @@ var DoctorKinds = []Kind{
 			"are sent to the other witnesses instead.",
 		LikelyCauses: "The witness is stopped, the network blocks the connection, or the address is wrong.",
 		Clears:       "when the witness responds",
-		Steps: "Check that the witness is running, that its address in `--server` is correct, and that no " +
-			"firewall blocks the connection.",
+		Steps: "Check that the witness is running, and that its address in `--server` is correct. " +
+			"Also check that no firewall blocks the connection.",
 	},
 	{
 		ID:           "witness-membership",

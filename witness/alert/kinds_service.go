@@ -102,8 +102,7 @@ var serviceKinds = []Kind{
 		LikelyCauses: "Failover needs a component that could fail together with the primary, such as the primary's " +
 			"BMC. Alternatively, a fence device is untested, or the configuration allows a failover without proof " +
 			"that the old primary has stopped.",
-		Clears: "when the cluster would fail over automatically and safely even if the primary's host failed " +
-			"together with its BMC or its whole site",
+		Clears: "when failover would be automatic and safe even if a host failed together with its BMC or site",
 		Steps: "Run `witnessctl cluster show CLUSTER` to see the gaps in protection and " +
 			"how to fix them.",
 	},
@@ -162,9 +161,9 @@ var serviceKinds = []Kind{
 		NotifyAfter: 10 * time.Second,
 		Title:       "a cluster violates data residency",
 		IfIgnored:   "the affected member keeps running in its current location",
-		Impact: "The service's `residency` setting lists the jurisdictions, such as countries, in which its data may " +
-			"be kept. Either the primary is now running outside them, or another member may be storing data outside " +
-			"them. Quorate does not stop a running member to enforce this setting.",
+		Impact: "The service's `residency` setting lists the jurisdictions in which its data may be kept. " +
+			"Either the primary is now running outside them, or another member may be storing data outside them. " +
+			"Quorate does not stop a running member to enforce this setting.",
 		LikelyCauses: "The primary was already outside the allowed jurisdictions when you set `residency`. " +
 			"It may also have been there when you added the cluster to Quorate. " +
 			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
@@ -264,8 +263,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "a host cannot be fenced",
-		IfIgnored: "a failover from this host may need an operator, unless the cluster uses synchronous " +
-			"replication or a watchdog",
+		IfIgnored:   "a failover may need an operator, unless the cluster uses synchronous replication or a watchdog",
 		Impact: "Quorate cannot power off the host. If the host fails while it runs a primary, the failover may be " +
 			"blocked.",
 		LikelyCauses: "The host's fence devices are unreachable, or they reject the credentials that the witnesses " +

@@ -105,7 +105,7 @@ func checkReleaseStep(old, next *Cluster) error {
 	}
 	if !next.Spec.AcceptsEvidence(release.Evidence) {
 		return fmt.Errorf("primary %s of %s is treated as stopped based on `%s`, "+
-			"which is not in the cluster's `accepted_evidence`", old.Primary,
+			"which is not in `accepted_evidence`", old.Primary,
 			next.Name, release.Evidence)
 	}
 	return nil

@@ -110,7 +110,7 @@ var changeEffects = map[string]string{
 	"clusters.members.node_id": "`node_id` must match `nodeid` in corosync.conf, " +
 		"or the node does not get the quorum device's vote",
 	"clusters.members.dns_records": "these records are served under the primary's DNS name while this member is the " +
-		"primary, and under the replicas' DNS name while it is a replica",
+		"primary. While it is a replica, they are served under the replicas' DNS name",
 
 	"+tiers":                 "clusters can be assigned to this tier",
 	"-tiers":                 "clusters can no longer be assigned to this tier",
@@ -121,8 +121,8 @@ var changeEffects = map[string]string{
 	"tiers.fence_roles":      "these roles can fence hosts in this tier",
 	"tiers.switchover_roles": "these roles can switch over clusters in this tier",
 	"tiers.approve_roles":    "these roles can approve requests in this tier",
-	"tiers.alert_severity": "for the clusters in this tier, this severity replaces the default severity of `warning` " +
-		"and `critical` alerts",
+	"tiers.alert_severity": "`warning` and `critical` alerts about the clusters in this tier " +
+		"get this severity instead",
 	"tiers.drill_interval": "a service in this tier is shown as overdue if it has had no drill for this long",
 	"tiers.max_backup_age": "a backup check in this tier fails if the newest backup is older than this. " +
 		"A check's own `max_age` takes precedence",

@@ -190,7 +190,7 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	p.sentinelNames = slices.Compact(names)
 	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Stop monitoring %s on the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients will no longer find the primary of %s through these Sentinels, but can query the witnesses "+
+	p.Warnf("Clients will no longer find the primary of %s through these Sentinels. They can query the witnesses "+
 		"instead. Before you continue, set `sentinel.listen` on the witnesses, and add the witnesses to each "+
 		"client's list of Sentinels (docs/guides/client-routing.md).", name)
 	return nil

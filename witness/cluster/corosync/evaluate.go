@@ -209,13 +209,12 @@ func evaluateProactiveFencing(eval *cluster.Evaluator) {
 		return
 	case cluster.FencingOnRequest:
 		eval.AddFinding("fence.policy", health.No, "fencing=on-request",
-			"a node of cluster "+c.Name+
-				" is fenced only at the request of the partition that has the quorum device's vote")
+			"a node of cluster "+c.Name+" is fenced only at the request of the partition with the quorum device's vote")
 		return
 	}
 	eval.AddFinding("fence.policy", health.Yes, "fencing=proactive",
 		"a node of cluster "+c.Name+
-			" is fenced automatically when it loses the quorum device's vote to another partition")
+			" is fenced automatically when another partition wins the quorum device's vote")
 	// The losing node may be the only one that can run the service, and it may regain quorum.
 	eligible, failing := QuorumOf(c).countEligibleNodes()
 	if eligible == 0 && len(failing) > 0 && len(nodesToFence(c)) > 0 {

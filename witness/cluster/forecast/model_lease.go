@@ -115,8 +115,8 @@ func (leaseModel) lossLimit(p *Predictor) time.Duration {
 func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) error {
 	switch status := lease.FailsafeStatusOf(p.cluster); {
 	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) > 0:
-		return fmt.Errorf("writes would stop, "+
-			"because the remaining member needs the witnesses' permission to continue without %s", f.Hosts[0])
+		return fmt.Errorf("writes would stop. "+
+			"The remaining member needs the witnesses' permission to continue without %s", f.Hosts[0])
 	case p.cluster.Settings.Pause, lease.IsMultiPrimary(p.cluster):
 		return nil
 	case !status.Available:

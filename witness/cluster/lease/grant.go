@@ -374,8 +374,8 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 	reportedAfterEpoch := c.LacksLivePrimary() && other.Report.After == c.Epoch
 	isPositionKnown := len(otherPosition) > 0 && (other.Session != 0 || reportedAfterEpoch)
 	if !isPositionKnown {
-		return errors.New(other.Member + " has not reported its replication position, " +
-			"and may have an acknowledged write that no other replica has")
+		return errors.New(other.Member + " has not reported its replication position. " +
+			"It may have an acknowledged write that no other replica has")
 	}
 
 	isOtherAhead := other.Report.hasAllDataOf(&candidate.Report) && !candidate.Report.hasAllDataOf(&other.Report)

@@ -124,8 +124,8 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 		}
 	}
 	if skippedHashes {
-		c.addUnknown("some values of the %s configuration were not compared, "+
-			"because the agents hash them with different key files. Copy the same key file to all members", name)
+		c.addUnknown("some values of the %s configuration were not compared. "+
+			"The agents hash them with different key files. Copy the same key file to all members", name)
 	}
 }
 

@@ -172,8 +172,8 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 			return
 		}
 		if !report.HotStandbyFeedback {
-			out.Reason = fmt.Sprintf("hot_standby_feedback is off on %s, "+
-				"so VACUUM on the primary can invalidate that replica's copy of slot %s", member, slot.Name)
+			out.Reason = fmt.Sprintf("hot_standby_feedback is off on %s. "+
+				"VACUUM on the primary can therefore invalidate that replica's copy of slot %s", member, slot.Name)
 			out.Remedy = "Turn on hot_standby_feedback on " + member
 			return
 		}

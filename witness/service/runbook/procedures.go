@@ -47,8 +47,7 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"The second user must first go to the runbook step that made the request, and check its precondition "+
-				"independently.",
+			"The second user must independently check the precondition of the step that made the request.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }

@@ -35,8 +35,7 @@ func newMetrics(s *Server) metrics {
 		}),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name: "quorate_qnetd_commit_duration_seconds",
-			Help: "Time between sending a batch of corosync-qdevice messages to the Raft leader and receiving the " +
-				"result.",
+			Help: "Time from sending a batch of corosync-qdevice messages to the Raft leader until its response.",
 			Buckets: prometheus.ExponentialBuckets(0.001,
 				2, 13), // This covers 1 ms to proposeTimeout.
 		}),

@@ -98,7 +98,11 @@ export function confirmOffButton(step, { can_confirm_off: permittedHosts, needs_
 export function maintenanceButton({ cluster }) {
   const { name } = cluster
   const [label, verb, text] = cluster.maintenance
-    ? ['End maintenance', 'resume', `Automatic failover of cluster ${name} resumes. If the primary has failed, a failover starts.`]
+    ? [
+        'End maintenance',
+        'resume',
+        `Automatic failover of cluster ${name} resumes. If the primary has failed, a failover starts.`,
+      ]
     : [
         'Start maintenance',
         'pause',

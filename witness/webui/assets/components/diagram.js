@@ -137,7 +137,11 @@ function renderLink(primary, member, lane, lagUnit) {
 
 function renderImpact(impact) {
   const duration = impact.seconds > 0 ? `, about ${formatDuration(Math.max(1, Math.round(impact.seconds)))}` : ''
-  const caveat = impact.assumption ? ' (assumes that the old primary stops)' : impact.untested ? ' (untested device)' : ''
+  const caveat = impact.assumption
+    ? ' (assumes that the old primary stops)'
+    : impact.untested
+      ? ' (untested device)'
+      : ''
   const dataLoss = impact.outcome === 'fails-over' && `Data loss: ${impact.data_loss.text}`
   return html`<span class="prediction">
     <${Status} status=${impact.outcome}>${outcomeLabels[impact.outcome]}${duration}${caveat}<//> ${dataLoss}</span>`
