@@ -310,8 +310,9 @@ func TestRefusedKey(t *testing.T) {
 	l := memlog.NewTwoSites(t)
 	for key, part := range map[string]string{
 		"/service/crm/leader": "witnessctl access grant patroni cluster:crm",
-		"/db/new/":            "keys /db/new/ belong to no configured Patroni cluster. Use `witnessctl cluster adopt`",
-		"odd":                 "only an admin can use",
+		"/db/new/": "keys under /db/new/ belong to no configured Patroni cluster. " +
+			"Use `witnessctl cluster adopt`",
+		"odd": "only an admin can use",
 	} {
 		if got := l.State().ExplainKeyDenial("patroni", key); got.Allowed || !strings.Contains(got.Reason, part) {
 			t.Errorf("%s: %+v, want %q", key, got, part)

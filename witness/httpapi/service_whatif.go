@@ -65,8 +65,7 @@ func findComponents(texts []string, known []service.Component) ([]service.Compon
 		return components, nil
 	}
 	slices.Sort(alternatives)
-	return nil, errorf(entry.CodeNotFound, "the configuration does not contain %s, "+
-		"or you have no permission to view it. "+
+	return nil, errorf(entry.CodeNotFound, "the configuration does not contain %s, or you cannot view it. "+
 		"Components of the same kind: %s", textutil.JoinFirst(unknown, 10),
 		textutil.OrDefault(textutil.JoinFirst(slices.Compact(alternatives), 20), "none"))
 }

@@ -116,7 +116,7 @@ func TestAllErrorsAreReportedWithTheirLines(t *testing.T) {
   - {name: n, objectives_agreed: {on: May}, depends_on: *w} # must not be empty | must be a date
   - {name: o, impact: {cost_per_hour: -5}, depends_on: *w} # negative | three-letter code
   - {name: p, escalation: [{contact: x, after: 1h}, {after: 1m}], depends_on: *w} # empty | value than the previous step
-  - {name: q, residency: {primary: [IE], replicas: [US]}, depends_on: *w} # no site has the jurisdiction "US" | it does not allow replicas
+  - {name: q, residency: {primary: [IE], replicas: [US]}, depends_on: *w} # no site has the jurisdiction "US" | but no replicas
   - {name: r, residency: {primary: [DE]}, depends_on: *w} # cluster (q) allow only IE
 hosts:
   - {name: b1, addresses: [10.0.0.2], depends_on: [service:e, service:z]} # host "b1" has a circular | service "z"

@@ -132,7 +132,7 @@ func withoutRepeatedSteps(text string, seen map[string]bool) string {
 // withoutRepeatedError removes the sentences of a fencing error that are in seen, and adds the
 // others to it. Every retry of a power-off reports the same advice.
 func withoutRepeatedError(text string, seen map[string]bool) string {
-	for _, result := range []string{" is unconfirmed", " may still be on", " was not carried out"} {
+	for _, result := range []string{" is unconfirmed", " may still accept writes", " was not carried out"} {
 		head, cause, found := strings.Cut(text, result+". Cause: ")
 		if !found {
 			continue
@@ -194,7 +194,7 @@ func findTransition(h *api.ClusterHistory, selector string) (*api.Transition, er
 func writeHistory(w io.Writer, history *api.ClusterHistory) {
 	writeReadOnlyNote(w, &history.Meta)
 	if r := history.Removed; r != nil {
-		writeLinesf(w, "cluster %[1]s was removed from the configuration by %[4]s on %[2]s. Its last epoch was %[3]d\n",
+		writeLinesf(w, "cluster %s was removed from the configuration on %s (last epoch %d) by %s\n",
 			history.Cluster, formatTime(r.Time), r.Epoch, orDash(r.By))
 	}
 	if len(history.Transitions) == 0 {

@@ -145,7 +145,7 @@ func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	if yes {
 		return nil
 	}
-	impact := fmt.Sprintf("this test powers off %s, one host at a time, and interrupts writes to cluster %s",
+	impact := fmt.Sprintf("this test powers off %s, one host at a time. It interrupts writes to cluster %s",
 		strings.Join(report.pendingHosts(), ", "), report.Cluster)
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)

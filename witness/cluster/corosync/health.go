@@ -40,7 +40,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case awaitsFencing:
 		return lostHealth
 	case len(quorum.ConnectedNodes()) == 0 || c.Primary == "":
-		return health.New(c.Name, health.CauseNoVote, "", "the quorum device is not voting in cluster %s, because %s",
+		return health.New(c.Name, health.CauseNoVote, "", "the quorum device is not voting in cluster %s. Reason: %s",
 			c.Name, why)
 	case quorum.Phase == PhaseWaiting:
 		return health.New(c.Name, health.CauseMembershipUnstable, "", "%s", v.Evaluate(c.Name).Summary)

@@ -108,7 +108,7 @@ func TestWhatWasNotComparedIsUnknown(t *testing.T) {
 		f.reportSource("h3", "key", api.ConfigSource{Name: "redis", Error: "it is down"})
 		f.expectStatus(api.DriftUnknown, "the redis configuration of pg3 was not compared, because it is down")
 		f.reportSource("h3", "key", api.ConfigSource{Name: "nftables"})
-		f.expectStatus(api.DriftUnknown, "redis of pg3", "nftables of pg1")
+		f.expectStatus(api.DriftUnknown, "redis configuration of pg3", "nftables configuration of pg1")
 		f.reportSource("h3", "other", api.ConfigSource{
 			Name:  "redis",
 			Items: []api.ConfigItem{{Name: "x", Value: "hmac:2"}},

@@ -364,7 +364,7 @@ func TestChecksFollowMigrations(t *testing.T) {
 		}
 		time.Sleep(7 * time.Minute)
 		must.Contain(t, warnings(), "h1 and h2 and h3 and witness w1 could fail together", "hypervisor kvm3")
-		must.Contain(t, node.View().Health("demo").Reason, "a failure of hypervisor kvm3 would need a manual failover")
+		must.Contain(t, node.View().Health("demo").Reason, "a failure of hypervisor kvm3 would stop the cluster")
 		restored := memlog.RoundTripState(t, node.State()).PlacedConfig()
 		must.Equal(t, restored.Host("h1").Hypervisor+" "+restored.WitnessHypervisor("w1"), "kvm3 kvm3")
 		must.Equal(t, node.State().Config.Host("h1").Hypervisor, "")
