@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -78,18 +79,43 @@ func WithCommit(t testing.TB, commit string) func(*Node) {
 // feature level. It is the target of upgrade tests until there is a real release to upgrade from.
 func BuildNextRelease(t testing.TB) string {
 	t.Helper()
-	dir := t.TempDir()
+	return BuildWith(t, t.TempDir(), "next", "cmd/witnessd", NextFeatureLevel(t))
+}
+
+// Overlay maps the paths of source files to the content that a build uses in their place.
+type Overlay map[string]string
+
+// NextFeatureLevel returns an overlay that raises the highest feature level by one.
+func NextFeatureLevel(t testing.TB) Overlay {
+	t.Helper()
 	source := filepath.Join(ModuleRoot(t), "witness", "entry", "level.go")
-	const declaration = "const MaxFeatureLevel = "
-	before, after, found := strings.Cut(ReadFile(t, source), declaration)
+	return insertAfter(t, source, "const MaxFeatureLevel = ", "1 + ")
+}
+
+// insertAfter returns an overlay that inserts text after the first marker in a source file.
+func insertAfter(t testing.TB, source, marker, text string) Overlay {
+	t.Helper()
+	before, after, found := strings.Cut(ReadFile(t, source), marker)
 	if !found {
-		t.Fatalf("%s does not contain %q; update BuildNextRelease", source, declaration)
+		t.Fatalf("%s does not contain %q; update the overlay", source, marker)
 	}
-	raised := WriteFile(t, dir, "level.go", before+declaration+"1 + "+after)
-	overlay := WriteFile(t, dir, "overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, source, raised))
-	program := filepath.Join(dir, "witnessd")
-	runShell(t, `go build -buildvcs=false -overlay "$1" -ldflags "-X main.version=next" -o "$2" ./cmd/witnessd`,
-		overlay, program)
+	return Overlay{source: before + marker + text + after}
+}
+
+// BuildWith compiles a command with overlays into dir, and returns the path of the program. The
+// program reports the given version.
+func BuildWith(t testing.TB, dir, version, pkg string, overlays ...Overlay) string {
+	t.Helper()
+	temp, replace := t.TempDir(), map[string]string{}
+	for _, overlay := range overlays {
+		for path, content := range overlay {
+			replace[path] = WriteFile(t, temp, fmt.Sprint(len(replace), ".go"), content)
+		}
+	}
+	index := must.Get(json.Marshal(map[string]any{"Replace": replace}))(t)
+	program := filepath.Join(dir, filepath.Base(pkg))
+	runShell(t, `go build -buildvcs=false -overlay "$1" -ldflags "-X main.version=$2" -o "$3" "./$4"`,
+		WriteFile(t, temp, "overlay.json", string(index)), version, program, pkg)
 	return program
 }
 

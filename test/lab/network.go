@@ -11,9 +11,12 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// cutLink is an unordered pair of bridge ports between which all traffic is dropped. An empty b
-// stands for every other port.
-type cutLink struct{ a, b string }
+// cutLink is a pair of bridge ports between which traffic is dropped. An empty b stands for every
+// other port.
+type cutLink struct {
+	a, b     string
+	isOneWay bool // isOneWay drops only the IP packets from a to b.
+}
 
 // Isolate cuts the host off from every other host of the lab. Its processes keep running and it
 // keeps its addresses, so connections hang as they do behind a failed switch.
@@ -59,6 +62,21 @@ func (l *Lab) Partition(t testing.TB, a, b []*Host) {
 	must.NoError(t, l.applyCuts(t.Context()))
 }
 
+// CutOneWay drops the IP packets that one set of hosts sends to another. Packets in the opposite
+// direction still arrive. [Lab.Heal] on either side ends the cut.
+func (l *Lab) CutOneWay(t testing.TB, from, to []*Host) {
+	t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, x := range from {
+		for _, y := range to {
+			l.log.Info("cut one way", "from", x.name, "to", y.name)
+			l.cuts[cutLink{a: x.name, b: y.name, isOneWay: true}] = true
+		}
+	}
+	must.NoError(t, l.applyCuts(t.Context()))
+}
+
 // applyCuts replaces the nftables rules of the bridge in one transaction, so that they match l.cuts
 // and l.silent. The rules filter Ethernet frames, so they block ARP too. The caller must hold l.mu.
 func (l *Lab) applyCuts(ctx context.Context) error {
@@ -72,6 +90,11 @@ func (l *Lab) applyCuts(ctx context.Context) error {
 	for c := range l.cuts {
 		if c.b == "" {
 			isolate(c.a)
+			continue
+		}
+		if c.isOneWay { // Without ARP replies, the opposite direction would fail too.
+			rule := fmt.Sprintf("ether saddr %s ether type != arp oifname %q drop", l.hosts[c.a].mac, c.b)
+			rules = append(rules, rule)
 			continue
 		}
 		rules = append(

@@ -89,18 +89,48 @@ func (n *Node) AddWatchdog(t testing.TB) *lab.Watchdog {
 func (c *Cluster) StartFromGuide(t testing.TB, urls string, withSBD bool) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		if withSBD {
-			n.Host.MustStart(t, confinedCommand(t, "sbd", sbdStartScript))
-			n.waitOutput(t, "cat /run/sbd.pid")
-		}
-		script := fmt.Sprintf("SBD_SYNC_RESOURCE_STARTUP=%t exec pacemakerd -f", withSBD)
-		n.Host.MustStart(t, confinedCommand(t, "pacemaker", script))
+		n.startConfined(t, withSBD)
 	}
+	c.ConfigureFencing(t, urls, nil)
+}
+
+// startConfined starts Pacemaker, and sbd if withSBD is set, so that neither can reset the machine.
+func (n *Node) startConfined(t testing.TB, withSBD bool) {
+	t.Helper()
+	if withSBD {
+		n.Host.MustStart(t, confinedCommand(t, "sbd", sbdStartScript))
+		n.waitOutput(t, "cat /run/sbd.pid")
+	}
+	script := fmt.Sprintf("SBD_SYNC_RESOURCE_STARTUP=%t exec pacemakerd -f", withSBD)
+	n.Host.MustStart(t, confinedCommand(t, "pacemaker", script))
+}
+
+// StartWithSBD starts all cluster daemons on a node that has just booted, without the quorum probe.
+// The watchdog must belong to the node's host.
+func (n *Node) StartWithSBD(t testing.TB, watchdog *lab.Watchdog) {
+	t.Helper()
+	n.Run(t, fmt.Sprintf(isolateMachineScript, watchdog.Device))
+	n.SetUpSBD(t)
+	n.Host.MustStart(t, lab.Command{Name: "corosync", Argv: []string{"corosync", "-f"}})
+	lab.WaitValue(t, waitTimeout, "corosync of "+n.Name, n.Quorum)
+	n.StartQdevice(t)
+	n.startConfined(t, true)
+}
+
+// ConfigureFencing waits until all nodes are online, and configures fence_witness from
+// docs/guides/pacemaker.md. If id is nil, the fence agent uses no TLS.
+func (c *Cluster) ConfigureFencing(t testing.TB, urls string, id *lab.Identity) {
+	t.Helper()
 	first := c.Nodes[0]
 	online := strings.Join(lab.Map(c.Nodes, func(n *Node) string { return n.Name }), " ")
 	first.waitOutput(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+" ]")
-	resource := strings.ReplaceAll(lab.ReadExample(t, "pacemaker/witness.xml"), "db1 db2", "n1 n2")
-	resource = regexp.MustCompile(`.*_file".*\n`).ReplaceAllString(resource, "")
+	resource := strings.ReplaceAll(lab.ReadExample(t, "pacemaker/witness.xml"), "db1 db2", online)
+	if id != nil {
+		resource = strings.NewReplacer("/etc/quorate/ca.pem", id.CA, "/etc/quorate/pacemaker.pem", id.Cert,
+			"/etc/quorate/pacemaker.key", id.Key).Replace(resource)
+	} else {
+		resource = regexp.MustCompile(`.*_file".*\n`).ReplaceAllString(resource, "")
+	}
 	resource = regexp.MustCompile(`https://[^"]*`).ReplaceAllString(resource, urls)
 	lab.WriteFile(t, first.dir, "witness.xml", strings.ReplaceAll(resource, "hacluster", clusterName))
 	first.Run(t, "cd "+first.dir+"\n"+lab.DocCodeBlock(t, "guides/pacemaker.md", "### 4. Configure fencing", "sh"))

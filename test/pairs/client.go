@@ -25,6 +25,8 @@ type Write struct {
 	Member     string
 	Start, End time.Time
 	Acked      bool
+	// Series is equal for writes that a member acknowledged without a failure or refusal in between.
+	Series int
 }
 
 // Client continuously writes numbered rows to all members, regardless of which one is the primary.
@@ -35,14 +37,21 @@ type Client struct {
 	writes  []Write
 }
 
+// Writer is the part of a [Service] that a [Client] needs.
+type Writer interface {
+	Write(ctx context.Context, m *Member, row int64) error
+}
+
 // NewClient starts a client that runs until the test ends. interval is the pause between two writes
 // to the same member.
-func NewClient(t testing.TB, s Service, interval time.Duration, members []*Member) *Client {
+func NewClient(t testing.TB, s Writer, interval time.Duration, members []*Member) *Client {
 	c := &Client{}
 	for _, m := range members {
 		must.Run(t, func(ctx context.Context) error {
-			for ctx.Err() == nil {
-				c.writeNextRow(ctx, s, m)
+			for series := 0; ctx.Err() == nil; {
+				if !c.writeNextRow(ctx, s, m, series) {
+					series++
+				}
 				lab.Sleep(t, interval)
 			}
 			return nil
@@ -52,20 +61,21 @@ func NewClient(t testing.TB, s Service, interval time.Duration, members []*Membe
 }
 
 // writeNextRow sends the next row to a member, and records the write unless the member definitely
-// refused it.
-func (c *Client) writeNextRow(ctx context.Context, s Service, m *Member) {
+// refused it. It reports whether the member acknowledged the row.
+func (c *Client) writeNextRow(ctx context.Context, s Writer, m *Member, series int) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	w := Write{Row: c.lastRow.Add(1), Member: m.Name, Start: time.Now()}
+	w := Write{Row: c.lastRow.Add(1), Member: m.Name, Start: time.Now(), Series: series}
 	err := s.Write(ctx, m, w.Row)
 	if errors.Is(err, ErrRefused) {
-		return
+		return false
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w.End = time.Now()
 	w.Acked = err == nil
 	c.writes = append(c.writes, w)
+	return w.Acked
 }
 
 // Writes returns the recorded writes in the order in which they ended.

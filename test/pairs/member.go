@@ -39,16 +39,16 @@ func NewMembers(t testing.TB, l *lab.Lab) []*Member {
 	for i, name := range []string{"a", "b"} {
 		m := &Member{Name: name, Host: l.AddHost(t, fmt.Sprint("h", i+1), 21+i), Dir: filepath.Join(l.DataDir(), name)}
 		must.NoError(t, os.MkdirAll(m.Dir, 0o755))
-		m.simulateReboot(t)
+		m.SimulateReboot(t)
 		both = append(both, m)
 	}
 	both[0].Peer, both[1].Peer = both[1], both[0]
 	return both
 }
 
-// simulateReboot gives the host a new boot ID and unrelated monotonic clocks, as a restart of its
+// SimulateReboot gives the host a new boot ID and unrelated monotonic clocks, as a restart of its
 // kernel would. It affects only commands that start afterwards.
-func (m *Member) simulateReboot(t testing.TB) {
+func (m *Member) SimulateReboot(t testing.TB) {
 	m.uptime = rand.N(1_000_000)
 	lab.WriteFile(t, m.Dir, "boot_id", lab.ReadFile(t, "/proc/sys/kernel/random/uuid"))
 }

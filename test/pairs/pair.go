@@ -119,7 +119,7 @@ func (p *Pair) CutPower(t testing.TB, m *Member) {
 	p.Lab.Isolate(t, m.Host)
 	m.Host.KillAll(t)
 	m.clearFirewall(t)
-	m.simulateReboot(t)
+	m.SimulateReboot(t)
 }
 
 // clearFirewall removes the rules that the agent has added, because they do not survive a reboot.
@@ -199,7 +199,7 @@ func (p *Pair) repairMember(
 				return err
 			}
 		}
-		m.simulateReboot(t)
+		m.SimulateReboot(t)
 	case m.Agent == nil || m.Agent.Exited(): // Only the agent needs to be started.
 	case canDiverge && primary == m.Peer && diverging.NeedsRebuild(ineligibleReason):
 		memberRows, err := m.readRowSet(ctx, p.Service)

@@ -64,6 +64,8 @@ type Settings struct {
 	LogicalWAL bool
 	// ExtraListenAddress is a second address on which PostgreSQL listens, such as a service address.
 	ExtraListenAddress string
+	// PasswordRole is a role that must log in with its password. All other roles need none.
+	PasswordRole string
 }
 
 // Cluster is a set of hosts that run Patroni and PostgreSQL.

@@ -65,7 +65,7 @@ postgresql:
   - checkpoint: fast
   - no-sync
   pg_hba:
-  - local all all trust
+  - local all all trustPASSWORDS
   - host all all 10.0.0.0/8 trust
   - host replication replicator 10.77.0.0/24 trust
   authentication:
@@ -109,9 +109,13 @@ func (m *Member) renderConfig(s Settings) string {
 	if s.ExtraListenAddress != "" {
 		listen += "," + s.ExtraListenAddress
 	}
+	passwords := ""
+	if s.PasswordRole != "" {
+		passwords = "\n  - host all " + s.PasswordRole + " 10.0.0.0/8 scram-sha-256"
+	}
 	loopWait := cmp.Or(s.LoopWait, loopSeconds)
 	return strings.NewReplacer(
-		"KEEP", keep, "SEGMENT", segment, "LEVEL", walLevel, "LISTEN", listen,
+		"KEEP", keep, "SEGMENT", segment, "LEVEL", walLevel, "LISTEN", listen, "PASSWORDS", passwords,
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.binDir, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", endpoints,

@@ -20,6 +20,12 @@ type writeSeries struct {
 // there is none. It is evidence if two hosts accepted writes at the same time, or if a host
 // accepted a write on a PostgreSQL timeline that another host had already left or also wrote to.
 func Conflicts(accepted []AcceptedWrite) []string {
+	return append(Overlaps(accepted), findStaleWrites(accepted)...)
+}
+
+// Overlaps describes each case in which two hosts accepted writes at the same time. It ignores
+// timelines, so it applies to any service.
+func Overlaps(accepted []AcceptedWrite) []string {
 	spans := groupIntoSeries(accepted)
 	var found []string
 	for i, a := range spans {
@@ -33,7 +39,7 @@ func Conflicts(accepted []AcceptedWrite) []string {
 			}
 		}
 	}
-	return append(found, findStaleWrites(accepted)...)
+	return found
 }
 
 // groupIntoSeries groups the writes by host and series number. The writes of each series must be in
