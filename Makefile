@@ -18,7 +18,7 @@ CHILDREN := ./cmd/witness-vmfence ./cmd/witness-bgp
 
 FAST_COMPILE := -gcflags='all=-l -dwarf=false'
 
-.PHONY: help build test race lint lint-ui fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint lint-ui fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak campaigns demo run integration image image-test oci release release-check nightly clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -114,8 +114,13 @@ bench-growth: ## compare Quorate with etcd for 100 to 10,000 clusters (takes 15 
 	test/install.sh
 	GO=$(GO) test/scale/run.sh 'TestGrowth|TestWebUIViewerCost|TestOverload'
 
-soak: ## run the long soak tests (requires root)
-	test/soak.sh
+DURATION ?= 2h
+soak: ## run all features at once under random faults for DURATION (default 2h). SEED=n repeats a schedule, and FAULTS=regexp selects faults (requires root)
+	test/install.sh
+	cd test/soak && CGO_ENABLED=0 $(GO) test -tags integration -timeout 0 -run TestSoak -args -duration $(DURATION) -seed $(or $(SEED),0) -faults '$(FAULTS)'
+
+campaigns: ## repeat the random campaigns of all suites with many seeds, which takes hours (requires root)
+	test/campaigns.sh
 
 ifeq ($(BOARD),rpi)
 ARCH := arm64

@@ -124,6 +124,7 @@ nav:
       - dev/style.md
       - dev/testing.md
       - dev/simulator.md
+      - dev/soak.md
       - dev/benchmarks.md
       - dev/consensus.md
       - dev/alerts.md

@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	schedules = flag.Int("schedules", 1500, "how many schedules TestSchedules plays; make soak plays 100,000")
+	schedules = flag.Int("schedules", 1500, "how many schedules TestSchedules plays; make campaigns plays 100,000")
 	seed      = flag.Uint64("seed", 0, "play this schedule of TestSchedules only")
 	firstSeed = flag.Uint64("first-seed", 1, "the first schedule of TestSchedules")
 )

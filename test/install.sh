@@ -13,7 +13,7 @@ packages="
 	etcd-server etcd-client
 	bind9-dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
 	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils sbd libnss3-tools libxml2-utils openssl
-	redis-server redis-sentinel libfaketime tcc
+	redis-server redis-sentinel libfaketime strace tcc
 	mariadb-server mariadb-client mariadb-backup
 	frr bird2 python3-redis
 	haproxy pgbouncer pgbackrest barman keepalived nscd iputils-arping resource-agents

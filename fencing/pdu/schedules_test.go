@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	schedules = flag.Int("schedules", 1000, "how many schedules TestSchedules plays; make soak plays a million")
+	schedules = flag.Int("schedules", 1000, "how many schedules TestSchedules plays; make campaigns plays a million")
 	seed      = flag.Uint64("seed", 0, "play this schedule of TestSchedules only")
 	firstSeed = flag.Uint64("first-seed", 1, "the first schedule of TestSchedules")
 )

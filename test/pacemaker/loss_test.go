@@ -16,7 +16,7 @@ import (
 )
 
 // roundCount returns how often to repeat a randomized test. That is defaultCount, as in CI, unless
-// QUORATE_ROUNDS is set, as by `make soak`.
+// QUORATE_ROUNDS is set, as by `make campaigns`.
 func roundCount(t *testing.T, defaultCount int) int {
 	t.Helper()
 	text := os.Getenv("QUORATE_ROUNDS")

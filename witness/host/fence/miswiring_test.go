@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	caseCount = flag.Uint64("slips", 12, "the number of misconfigurations to test (make soak tests 200)")
+	caseCount = flag.Uint64("slips", 12, "the number of misconfigurations to test (make campaigns tests 200)")
 	firstSeed = flag.Uint64("first-seed", 1, "the first seed of TestMisconfiguredFenceDevices")
 )
 

@@ -1,15 +1,15 @@
 #!/usr/bin/env bash
-# Runs the soak tests, which take hours and are not part of CI. ROUNDS sets the number of rounds
+# Runs the campaigns, which take hours and are not part of CI. ROUNDS sets the number of rounds
 # (default 20). Each round starts the simulator with a different seed. It also injects every kind of
 # failure FAULT_ROUNDS times (default 10) while testing the etcd API.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 rounds=${ROUNDS:-20}
 fault_rounds=${FAULT_ROUNDS:-10}
-[ "$(id -u)" = 0 ] || { echo "test/soak.sh: root is required to create network namespaces" >&2; exit 1; }
+[ "$(id -u)" = 0 ] || { echo "test/campaigns.sh: root is required to create network namespaces" >&2; exit 1; }
 go build -o bin/simulate ./witness/sim/simulate
 for i in $(seq 1 "$rounds"); do
-  echo "== soak round $i of $rounds"
+  echo "== round $i of $rounds"
   bin/simulate -seed "$((i * 1000003))" -schedules 100000 -steps 1000 -workers 2
   bin/simulate -seed "$((i * 1000003))" -schedules 10000 -corosync -workers 2
   go test -count=1 -timeout 2h -run TestSchedules -v ./fencing -args -schedules 100000 -first-seed "$((i * 1000003))"

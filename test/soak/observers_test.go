@@ -1,0 +1,195 @@
+//go:build integration
+
+package soak
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+)
+
+const (
+	sampleInterval = 10 * time.Second
+	// pageTime is how long a viewer stays on one page.
+	pageTime = 10 * time.Second
+	mebibyte = 1 << 20
+)
+
+// startReceiver starts a webhook that logs and counts notifications, and returns its URL.
+func (d *deployment) startReceiver(t *testing.T) string {
+	log, address := d.createLog(t, "notifications.log"), d.witnesses.Client.IP()+":9000"
+	server := &httptest.Server{
+		Listener: must.Get(d.witnesses.Client.Listen(t.Context(), address))(t),
+		Config:   &http.Server{ReadTimeout: time.Minute},
+	}
+	server.Config.Handler = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if body, err := io.ReadAll(r.Body); err == nil && json.Valid(body) {
+			fmt.Fprintf(log, "%s %s\n", time.Now().Format(time.TimeOnly), body)
+			d.notifications.Add(1)
+		}
+	})
+	server.Start()
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+// viewer makes the requests of the web UI to one witness.
+type viewer struct {
+	witness    *lab.Node
+	updates    atomic.Int64
+	lastUpdate atomic.Int64 // lastUpdate is in Unix nanoseconds.
+}
+
+// startViewers starts one viewer for each witness. It also scrapes the metrics.
+func (d *deployment) startViewers(t *testing.T) {
+	pages := [][]string{
+		{"/v1/overview?limit=1", "/v1/incidents", "/v1/replication-map", "/v1/services"},
+		{"/v1/alerts?all=true", "/v1/drills", "/v1/executions"},
+		{"/v1/witnesses", "/v1/routing", "/v1/risks"},
+	}
+	for _, c := range d.clusters {
+		path := "/v1/clusters/" + c.name
+		pages = append(pages, []string{path + "/overview", path + "/explain", path + "/lag", path + "/history"})
+	}
+	browser := d.witnesses.Client.APIClient(pageTime, d.witnesses.Admin.TLS())
+	for _, n := range d.witnesses.Nodes {
+		v := &viewer{witness: n}
+		d.viewers = append(d.viewers, v)
+		must.Run(t, func(ctx context.Context) error {
+			for i := 0; ctx.Err() == nil; i++ {
+				v.watchPage(ctx, browser.Client, pages[i%len(pages)])
+				_ = browser.CallOK(ctx, "GET", n.URL()+"/metrics", "", nil) // The witness may be down.
+				lab.Sleep(t, time.Second)
+			}
+			return nil
+		})
+	}
+}
+
+// watchPage counts the successful updates of a page until the connection ends.
+func (v *viewer) watchPage(ctx context.Context, client *http.Client, paths []string) {
+	address := v.witness.URL() + "/v1/live?" + url.Values{"read": paths}.Encode()
+	request, _ := http.NewRequestWithContext(ctx, "GET", address, nil) // The URL is always valid.
+	response, err := client.Do(request)
+	if err != nil {
+		return
+	}
+	defer response.Body.Close()
+	lines := bufio.NewScanner(response.Body)
+	lines.Buffer(nil, 16*mebibyte)
+	for lines.Scan() {
+		var update struct{ Status int }
+		data := bytes.TrimPrefix(lines.Bytes(), []byte("data: "))
+		if json.Unmarshal(data, &update) == nil && update.Status == http.StatusOK {
+			v.updates.Add(1)
+			v.lastUpdate.Store(time.Now().UnixNano())
+		}
+	}
+}
+
+// profile is a response of a witness's profiler.
+type profile struct {
+	text string
+	pid  int32
+	date time.Time // date is the time on the witness's clock.
+}
+
+// readProfile returns a profile in text format. A heap profile follows a garbage collection.
+func readProfile(ctx context.Context, n *lab.Node, name string) (p profile, err error) {
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: n.Dir + "/data/pprof.sock"})
+	if err != nil {
+		return p, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	raw, _ := conn.SyscallConn()       // The connection is valid.
+	_ = raw.Control(func(fd uintptr) { // After an error, the PID is 0, for which /proc has no entry.
+		if peer, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED); err == nil {
+			p.pid = peer.Pid
+		}
+	})
+	fmt.Fprintf(conn, "GET /debug/pprof/%s?debug=1&gc=1 HTTP/1.0\r\n\r\n", name)
+	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if err != nil {
+		return p, err
+	}
+	defer response.Body.Close()
+	body, readErr := io.ReadAll(response.Body)
+	p.text = string(body)
+	p.date, err = http.ParseTime(response.Header.Get("Date"))
+	return p, errors.Join(readErr, err)
+}
+
+// takeSample measures a witness. It fails while the witness is down or paused.
+func takeSample(ctx context.Context, n *lab.Node) (sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, sampleInterval/2)
+	defer cancel()
+	heap, heapErr := readProfile(ctx, n, "heap")
+	goroutines, goroutinesErr := readProfile(ctx, n, "goroutine")
+	memory, memoryErr := os.ReadFile(fmt.Sprintf("/proc/%d/status", heap.pid))
+	descriptors, descriptorsErr := os.ReadDir(fmt.Sprintf("/proc/%d/fd", heap.pid))
+	status, statusErr := n.Status(ctx)
+	var disk syscall.Statfs_t
+	failed := errors.Join(heapErr, goroutinesErr, memoryErr, descriptorsErr, statusErr, syscall.Statfs(n.Dir, &disk))
+	numberAfter := func(label, text string) (number float64) {
+		_, rest, _ := strings.Cut(text, label)
+		_, err := fmt.Sscan(rest, &number)
+		failed = errors.Join(failed, err)
+		return number
+	}
+	s := sample{at: time.Now(), process: fmt.Sprint(status.Node, "/", heap.pid), role: "follower"}
+	if status.Leader == status.Node {
+		s.role = "leader"
+	}
+	s.values = [...]float64{
+		numberAfter("# HeapAlloc =", heap.text) / mebibyte,
+		numberAfter("RssAnon:", string(memory)) / 1024,
+		numberAfter("total", goroutines.text),
+		float64(len(descriptors)),
+		float64(disk.Blocks-disk.Bfree) * float64(disk.Bsize) / mebibyte,
+	}
+	return s, failed
+}
+
+// startSampling writes samples.csv. The returned function ends the sampling and returns the samples.
+func (d *deployment) startSampling(t *testing.T) func() []sample {
+	var samples []sample
+	file := d.createLog(t, "samples.csv")
+	names := lab.Map(resources[:], func(r resource) string { return r.name })
+	fmt.Fprintln(file, "time,process,role,"+strings.Join(names, ","))
+	stop := must.Run(t, func(ctx context.Context) error {
+		for tick := time.Tick(sampleInterval); ; {
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-tick:
+			}
+			for _, n := range d.witnesses.Nodes {
+				if s, err := takeSample(ctx, n); err == nil {
+					samples = append(samples, s)
+					values := lab.Map(s.values[:], func(v float64) string { return fmt.Sprintf("%.1f", v) })
+					fmt.Fprintf(file, "%s,%s,%s,%s\n",
+						s.at.Format(time.RFC3339), s.process, s.role, strings.Join(values, ","))
+				}
+			}
+		}
+	})
+	return func() []sample { stop(); return samples }
+}
