@@ -261,3 +261,39 @@ func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
 		})
 	}
 }
+
+// quietHost accepts no connections. Its only sign of life is a keepalive that it sends after a second.
+type quietHost struct{ distantHost }
+
+func (q quietHost) SignOfLifeSince(_ context.Context, host string, _ time.Time, window time.Duration) string {
+	time.Sleep(min(window, time.Second))
+	if window >= time.Second && q.runs() {
+		return host + " still responds to w2"
+	}
+	return ""
+}
+
+func TestOnlyAnOperatorsPowerOffWaitsForTheSignOfLifeThatTestsTheDevice(t *testing.T) {
+	for _, author := range []string{"operator", "fence agent", "witnesses"} {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+			b := &bmc{state: fencing.PowerOn}
+			f := newFencer(b)
+			f.Liveness = quietHost{distantHost{runs: b.isHostRunning}}
+			_, stop := startChecker(t, c, f)
+			stop()
+			action := &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1"}
+			request := cluster.Request{Kind: cluster.RequestReboot, Host: "h1", By: "anna", Reason: "a test"}
+			if author == "fence agent" {
+				request.Requester = "h2"
+			}
+			if author != "witnesses" {
+				c.Must(t, cluster.RequestCmd{Request: request})
+				action.Request = c.State().Index
+			}
+			c.Must(t, host.Observe{Witness: "w1", Items: f.Execute(t.Context(), c.State(), action, nil).Paths})
+			if isTested := c.State().DeviceTrust("h1", "bmc").FollowsHost; isTested != (author == "operator") {
+				t.Errorf("after a power-off by the %s, the device is tested: %v", author, isTested)
+			}
+		})
+	}
+}

@@ -84,6 +84,9 @@ func (f *Fencer) Execute(
 		spec = withoutWrongLevels(s, spec)
 		watch = f.startLivenessWatch(ctx, s, withoutHypervisorLevels(s.Config, spec))
 		watch.wasOnEarlier = f.findSlowStarts(s.Config, spec, action)
+		if request := s.Request(action.Request); request != nil && request.Requester == "" {
+			watch.awaitInitialCheck()
+		}
 	} else {
 		// A hypervisor that has failed may need a repair, so only an operator starts it.
 		spec = withoutHypervisorLevels(s.Config, spec)
@@ -256,6 +259,17 @@ func (f *Fencer) startLivenessWatch(ctx context.Context, s *witness.State, spec 
 		watch.initial <- livenessResult{isAlive: sign != "", delay: time.Since(began)}
 	})
 	return watch
+}
+
+// awaitInitialCheck waits until the check of startLivenessWatch has ended. A host that accepts no
+// connections, such as a MariaDB replica, gives a sign of life only with its next keepalive. If the
+// power-off came first, the device would fail its test. Automatic fencing and fence agents do not
+// wait, because that would delay a failover.
+func (w *livenessWatch) awaitInitialCheck() {
+	if w.initial != nil {
+		result := <-w.initial
+		w.initial <- result
+	}
 }
 
 // verifyPowerOff compares a power-off that the devices have confirmed with the host's own signs of
