@@ -24,6 +24,7 @@ type Host struct {
 	mac       macAddress
 	isBMC     bool
 	power     power
+	isNice    bool
 
 	mu        sync.Mutex
 	processes []*Process
@@ -38,6 +39,10 @@ func (h *Host) IP() string { return h.ip }
 
 // Namespace returns the name of the host's network namespace, as `ip netns` lists it.
 func (h *Host) Namespace() string { return h.namespace }
+
+// LowerPriority gives the processes that start later a lower CPU priority than the test process. A
+// busy host then does not delay the WAN and the watchdogs, which run in the test process.
+func (h *Host) LowerPriority() { h.isNice = true }
 
 // Command describes a process to run on a host.
 type Command struct {
@@ -246,6 +251,9 @@ func (e *ExecError) Unwrap() error { return e.Err }
 // then identifies the process group.
 func (h *Host) buildCommand(ctx context.Context, c Command) *exec.Cmd {
 	argv := h.commandPrefix()
+	if h.isNice {
+		argv = append([]string{"nice"}, argv...)
+	}
 	home := "/root"
 	if c.User != "" {
 		argv = append(argv, "setpriv", "--reuid", c.User, "--regid", c.User, "--init-groups", "--")

@@ -130,6 +130,9 @@ func (d *deployment) addServer(t *testing.T, s *server) {
 	c := d.clusters[len(d.clusters)-1]
 	s.site = sites[len(c.servers)]
 	c.servers = append(c.servers, s)
+	if c.name != pacemakerName { // On a real host, corosync and SBD have real-time priority.
+		s.Host.LowerPriority()
+	}
 	s.BMC = d.lab.AddBMC(t, len(d.listServers()), s.Host)
 	d.placeAtSite(t, s.site, s.Host, s.BMC.Host)
 	s.Host.OnBoot(t, bootTime, func() error { s.hasBooted.Store(true); return nil })

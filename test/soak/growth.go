@@ -13,7 +13,7 @@ const (
 	// warmUp is the time after the start of a process in which its samples are ignored.
 	warmUp = 5 * time.Minute
 	// minSamples is the least number of samples from which a trend is derived.
-	minSamples = 60
+	minSamples = 36
 )
 
 // resource is something that a witness could leak.

@@ -26,9 +26,9 @@ import (
 )
 
 const (
-	sampleInterval = 10 * time.Second
+	sampleInterval = 20 * time.Second
 	// pageTime is how long a viewer stays on one page.
-	pageTime = 10 * time.Second
+	pageTime = 30 * time.Second
 	mebibyte = 1 << 20
 )
 
@@ -94,11 +94,14 @@ func (v *viewer) watchPage(ctx context.Context, client *http.Client, paths []str
 	defer response.Body.Close()
 	lines := bufio.NewScanner(response.Body)
 	lines.Buffer(nil, 16*mebibyte)
-	for lines.Scan() {
+	for isLoaded := false; lines.Scan(); {
 		var update struct{ Status int }
 		data := bytes.TrimPrefix(lines.Bytes(), []byte("data: "))
 		if json.Unmarshal(data, &update) == nil && update.Status == http.StatusOK {
 			v.updates.Add(1)
+			isLoaded = true
+		}
+		if isLoaded { // A heartbeat confirms that the page is still current.
 			v.lastUpdate.Store(time.Now().UnixNano())
 		}
 	}

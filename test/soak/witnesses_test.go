@@ -31,6 +31,7 @@ const (
 func (d *deployment) startWitnesses(t *testing.T) {
 	d.witnesses = d.lab.InitWitnesses(t, lab.WitnessOptions{Prepare: func(n *lab.Node) {
 		d.clocks[n.Host] = lab.NewClock(t)
+		n.Host.LowerPriority()
 		n.Program = d.programs.witness
 		n.Wrapper = []string{"env", d.clocks[n.Host].Env}
 		lab.MountSmallDisk(t, n.Dir)
