@@ -14,7 +14,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -26,7 +25,7 @@ import (
 )
 
 const (
-	sampleInterval = 20 * time.Second
+	sampleInterval = 15 * time.Second
 	// pageTime is how long a viewer stays on one page.
 	pageTime = 30 * time.Second
 	mebibyte = 1 << 20
@@ -57,7 +56,7 @@ type viewer struct {
 	lastUpdate atomic.Int64 // lastUpdate is in Unix nanoseconds.
 }
 
-// startViewers starts one viewer for each witness. It also scrapes the metrics.
+// startViewers starts one viewer for each witness.
 func (d *deployment) startViewers(t *testing.T) {
 	pages := [][]string{
 		{"/v1/overview?limit=1", "/v1/incidents", "/v1/replication-map", "/v1/services"},
@@ -75,7 +74,6 @@ func (d *deployment) startViewers(t *testing.T) {
 		must.Run(t, func(ctx context.Context) error {
 			for i := 0; ctx.Err() == nil; i++ {
 				v.watchPage(ctx, browser.Client, pages[i%len(pages)])
-				_ = browser.CallOK(ctx, "GET", n.URL()+"/metrics", "", nil) // The witness may be down.
 				lab.Sleep(t, time.Second)
 			}
 			return nil
@@ -107,65 +105,46 @@ func (v *viewer) watchPage(ctx context.Context, client *http.Client, paths []str
 	}
 }
 
-// profile is a response of a witness's profiler.
-type profile struct {
-	text string
-	pid  int32
-	date time.Time // date is the time on the witness's clock.
-}
-
-// readProfile returns a profile in text format. A heap profile follows a garbage collection.
-func readProfile(ctx context.Context, n *lab.Node, name string) (p profile, err error) {
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: n.Dir + "/data/pprof.sock"})
-	if err != nil {
-		return p, err
+// readProfile returns a profile in the format of pprof, and the time on the witness's clock.
+func readProfile(ctx context.Context, n *lab.Node, name string) (profile []byte, date time.Time, err error) {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", n.Dir+"/data/pprof.sock")
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	raw, _ := conn.SyscallConn()       // The connection is valid.
-	_ = raw.Control(func(fd uintptr) { // After an error, the PID is 0, for which /proc has no entry.
-		if peer, err := syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED); err == nil {
-			p.pid = peer.Pid
-		}
-	})
-	fmt.Fprintf(conn, "GET /debug/pprof/%s?debug=1&gc=1 HTTP/1.0\r\n\r\n", name)
-	response, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	request, _ := http.NewRequestWithContext(ctx, "GET", "http://localhost/debug/pprof/"+name, nil) // It is valid.
+	response, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(request)
 	if err != nil {
-		return p, err
+		return nil, date, err
 	}
 	defer response.Body.Close()
-	body, readErr := io.ReadAll(response.Body)
-	p.text = string(body)
-	p.date, err = http.ParseTime(response.Header.Get("Date"))
-	return p, errors.Join(readErr, err)
+	profile, readErr := io.ReadAll(response.Body)
+	date, err = http.ParseTime(response.Header.Get("Date"))
+	return profile, date, errors.Join(readErr, err)
 }
 
-// takeSample measures a witness. It fails while the witness is down or paused.
-func takeSample(ctx context.Context, n *lab.Node) (sample, error) {
-	ctx, cancel := context.WithTimeout(ctx, sampleInterval/2)
-	defer cancel()
-	heap, heapErr := readProfile(ctx, n, "heap")
-	goroutines, goroutinesErr := readProfile(ctx, n, "goroutine")
-	memory, memoryErr := os.ReadFile(fmt.Sprintf("/proc/%d/status", heap.pid))
-	descriptors, descriptorsErr := os.ReadDir(fmt.Sprintf("/proc/%d/fd", heap.pid))
+// takeSample measures a witness. It fails while the witness is down or paused. It uses the metrics,
+// because a heap profile needs much memory itself.
+func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error) {
+	client := n.Host.APIClient(sampleInterval/4, d.witnesses.Admin.TLS())
+	_, metrics, metricsErr := client.Call(ctx, "GET", n.URL()+"/metrics", "", nil)
 	status, statusErr := n.Status(ctx)
 	var disk syscall.Statfs_t
-	failed := errors.Join(heapErr, goroutinesErr, memoryErr, descriptorsErr, statusErr, syscall.Statfs(n.Dir, &disk))
-	numberAfter := func(label, text string) (number float64) {
-		_, rest, _ := strings.Cut(text, label)
+	failed := errors.Join(metricsErr, statusErr, syscall.Statfs(n.Dir, &disk))
+	readMetric := func(name string) (number float64) {
+		_, rest, _ := strings.Cut(metrics, "\n"+name+" ")
 		_, err := fmt.Sscan(rest, &number)
 		failed = errors.Join(failed, err)
 		return number
 	}
-	s := sample{at: time.Now(), process: fmt.Sprint(status.Node, "/", heap.pid), role: "follower"}
+	started := time.Unix(int64(readMetric("process_start_time_seconds")), 0).Format(time.TimeOnly)
+	s := sample{at: time.Now(), process: status.Node + " since " + started, role: "follower"}
 	if status.Leader == status.Node {
 		s.role = "leader"
 	}
 	s.values = [...]float64{
-		numberAfter("# HeapAlloc =", heap.text) / mebibyte,
-		numberAfter("RssAnon:", string(memory)) / 1024,
-		numberAfter("total", goroutines.text),
-		float64(len(descriptors)),
+		readMetric("go_memstats_next_gc_bytes") / mebibyte, // The goal is a multiple of the live heap.
+		readMetric("process_resident_memory_bytes") / mebibyte,
+		readMetric("go_goroutines"),
+		readMetric("process_open_fds"),
 		float64(disk.Blocks-disk.Bfree) * float64(disk.Bsize) / mebibyte,
 	}
 	return s, failed
@@ -185,7 +164,7 @@ func (d *deployment) startSampling(t *testing.T) func() []sample {
 			case <-tick:
 			}
 			for _, n := range d.witnesses.Nodes {
-				if s, err := takeSample(ctx, n); err == nil {
+				if s, err := d.takeSample(ctx, n); err == nil {
 					samples = append(samples, s)
 					values := lab.Map(s.values[:], func(v float64) string { return fmt.Sprintf("%.1f", v) })
 					fmt.Fprintf(file, "%s,%s,%s,%s\n",

@@ -44,8 +44,8 @@ func (r *run) saveProfiles(t *testing.T, moment string) {
 	defer cancel()
 	for _, n := range r.witnesses.Nodes {
 		for _, name := range []string{"heap", "goroutine"} {
-			if p, err := readProfile(ctx, n, name); err == nil {
-				lab.WriteFile(t, r.lab.LogDir(), fmt.Sprintf("profiles/%s-%s-%s.txt", moment, n.Name, name), p.text)
+			if p, _, err := readProfile(ctx, n, name); err == nil {
+				lab.WriteFile(t, r.lab.LogDir(), fmt.Sprintf("profiles/%s-%s-%s.pb.gz", moment, n.Name, name), string(p))
 			}
 		}
 	}

@@ -146,8 +146,8 @@ func (s *step) jumpWitnessClock(t *testing.T) {
 	n := s.pickWitness(t, s.witnesses.Nodes)
 	offset := s.jumpClock(n.Host)
 	s.waitUntil(t, "the clock jump", func(ctx context.Context) error {
-		profile, err := readProfile(ctx, n, "goroutine")
-		seen := time.Until(profile.date)
+		_, date, err := readProfile(ctx, n, "goroutine")
+		seen := time.Until(date)
 		return errors.Join(err, lab.ErrorUnless((seen-offset).Abs() < offset.Abs()/2, seen))
 	})
 	s.holdFault(t)
@@ -164,7 +164,7 @@ func (s *step) slowDownDisk(t *testing.T) {
 		"-e", fmt.Sprint("inject=fsync,fdatasync:delay_exit=", delay.Microseconds()),
 	}})
 	s.waitUntil(t, "a delayed fsync", func(ctx context.Context) error {
-		s.tryWriteKey(ctx, t, 1)
+		s.tryWriteKey(ctx, t)
 		return lab.CheckContains(tracer.Output(), "DELAYED")
 	})
 	s.holdFault(t)
@@ -176,8 +176,8 @@ func (s *step) fillDisk(t *testing.T) {
 	n := s.pickRestartableWitness(t)
 	filler := filepath.Join(n.Dir, "filler")
 	lab.FillDisk(t, filler)
-	s.tryWriteKey(t.Context(), t, 64<<10) // A small entry could fit into a free page of the Raft log.
-	s.holdFault(t)
+	s.tryWriteKey(t.Context(), t)
+	s.keepRunning(t, 70*time.Second) // This includes a scheduled backup.
 	must.NoError(t, os.Remove(filler))
 	if n.Exited() {
 		s.logProgress("  %s has exited: %v", n.Name, n.Err())
@@ -186,10 +186,10 @@ func (s *step) fillDisk(t *testing.T) {
 }
 
 // tryWriteKey makes the witnesses write to their disks. A disk fault may make the request fail.
-func (d *deployment) tryWriteKey(ctx context.Context, t *testing.T, size int) {
+func (d *deployment) tryWriteKey(ctx context.Context, t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	client := etcdclient.NewTLS(t, d.witnesses.Client, d.witnesses.Admin.TLS(), d.witnesses.Addrs(lab.EtcdPort)...)
 	defer client.Close()
-	_, _ = client.Put(ctx, "/soak", strings.Repeat("x", size))
+	_, _ = client.Put(ctx, "/soak", "x")
 }
