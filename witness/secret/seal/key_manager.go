@@ -143,7 +143,7 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		return nil, nil
 	}
 	if name, found := findRemovedKeyHolder(s); found {
-		return k.newDataKeyCommand(s, "the Raft leader, because witness "+name+" was removed")
+		return k.newDataKeyCommand(s, "the Raft leader (after the removal of witness "+name+")")
 	}
 	return k.resealCommand(s)
 }
