@@ -151,6 +151,11 @@ func (d *deployment) addRouter(t *testing.T) string {
 	network := routerlab.New(t, d.lab, d.witnesses.Hosts())
 	d.router = network.AddRouter(t, routerlab.Options{Software: routerlab.BIRD})
 	d.placeAtSite(t, sites[2], d.router.Host)
+	// A redirect would keep a witness, which verifies the service address, on the old primary.
+	d.router.Host.Run(t, "sysctl", "net.ipv4.conf.all.send_redirects=0", "net.ipv4.conf.eth0.send_redirects=0")
+	for _, h := range d.witnesses.Hosts() {
+		h.Run(t, "ip", "route", "add", routerlab.ServiceIPv4, "via", d.router.Host.IP())
+	}
 	return strings.ReplaceAll(network.YAML(t, ""), "site1", sites[2])
 }
 
