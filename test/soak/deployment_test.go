@@ -45,7 +45,8 @@ type deployment struct {
 	programs  programs
 
 	qnetdConfig   string
-	replacements  int // replacements counts the witnesses that have joined later.
+	restoreConfig string // restoreConfig is read in advance, because the source tree may change.
+	replacements  int    // replacements counts the witnesses that have joined later.
 	notifications atomic.Int64
 	viewers       []*viewer
 }
@@ -98,6 +99,7 @@ func deployEverything(t *testing.T, p programs) *deployment {
 	d.wan = d.lab.AddWAN(t, normalLink)
 	ca, qnetdConfig := pacemaker.NewCA(t)
 	d.qnetdConfig = qnetdConfig
+	d.restoreConfig = lab.ReadExample(t, "backup/witnessd.yaml")
 	d.startWitnesses(t)
 	postgres, corosync := d.addPatroni(t), d.addPacemaker(t, ca)
 	d.addMariaDB(t)

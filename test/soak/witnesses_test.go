@@ -95,7 +95,7 @@ func (s *step) restoreBackup(t *testing.T) {
 	first := s.witnesses.Nodes[0]
 	config := lab.WriteFile(t, first.Dir, "witnessd.yaml", strings.NewReplacer(
 		"w1", first.Name, "/var/lib/quorate", first.Dir+"/data",
-	).Replace(lab.ReadExample(t, "backup/witnessd.yaml")))
+	).Replace(s.restoreConfig))
 	s.configurePorts(t, first)
 	first.Host.Run(t, first.Program, "restore", "--config", config, "--backup", backupFile, "--key", backupKeyFile,
 		"--keys", keys, "--by", "anna")
