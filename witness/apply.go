@@ -107,8 +107,9 @@ type applier struct {
 func (tx *applier) ArchivedSeq() uint64 { return tx.State.MinArchivedSeq() }
 
 // WitnessRemoved implements [entry.Hooks]. It drops the removed witness's health check results for
-// DNS pools, and its location.
+// DNS pools, its reports about hosts, and its location.
 func (tx *applier) WitnessRemoved(name string) {
+	tx.hostTx().DropReportsOf(name)
 	tx.hostTx().SetWitnessLocation(name, host.Location{})
 	tx.poolTx().DropProbeResults(func(w string) bool { return w == name })
 }
@@ -159,7 +160,11 @@ func (tx *applier) WitnessMoved(oldAddress, newAddress string) (zones int) {
 // check of a DNS pool, the reachability of a fence device, the power state of a host, the location
 // of a VM, or any other failure signal of a cluster member.
 func (tx *applier) applyObservations(o host.Observe) {
+	isRemoved := tx.State.WitnessRemovalIndex(o.Witness) != 0
 	for _, item := range o.Items {
+		if isRemoved && isDroppedOnRemoval(item) {
+			continue // The witness keeps reporting until it has left the Raft configuration.
+		}
 		if item.Kind == host.SignalRenewal {
 			tx.clusterTx().ObserveRenewal(o.Witness, item)
 			continue
@@ -188,6 +193,16 @@ func (tx *applier) applyObservations(o host.Observe) {
 			tx.clusterTx().ObserveMember(o.Witness, item)
 		}
 	}
+}
+
+// isDroppedOnRemoval reports whether an observation only restores what WitnessRemoved has dropped.
+// A sign of life of a fenced host always counts.
+func isDroppedOnRemoval(item host.Observation) bool {
+	switch item.Kind {
+	case host.SignalFence, host.SignalReach, host.SignalSession, host.SignalCheck:
+		return item.AfterFencedIndex == 0
+	}
+	return false
 }
 
 // recordRefusal emits an event if the command of an operator or a client was refused and has

@@ -327,6 +327,24 @@ func (tx Tx) Restore() {
 	}
 }
 
+// DropReportsOf discards what a removed witness has reported about the hosts. The witness would
+// otherwise count forever as able to fence them, or as able to reach them. Its overload signals stay
+// valid until they expire, because they protect a host from a needless power-off (safety rule 10).
+func (tx Tx) DropReportsOf(witness string) {
+	for _, h := range tx.State.hosts.All() {
+		next := *h
+		next.Signals = slices.DeleteFunc(slices.Clone(h.Signals), func(s Signal) bool {
+			return s.Witness == witness && !IsOverloadSignal(s.Kind)
+		})
+		next.FencePaths = slices.DeleteFunc(slices.Clone(h.FencePaths), func(p FencePath) bool {
+			return p.Witness == witness
+		})
+		if len(next.Signals) < len(h.Signals) || len(next.FencePaths) < len(h.FencePaths) {
+			tx.SetHost(&next)
+		}
+	}
+}
+
 // Host returns the state of the named host. It returns an empty state, never nil, if nothing is
 // known about the host.
 func (s *Inventory) Host(name string) *HostState {

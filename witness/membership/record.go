@@ -122,7 +122,7 @@ func (tx Tx) retireName(name string) {
 	}
 	tx.State.removed = tx.State.removed.Set(name, tx.Entry.Index)
 	tx.revokeAccess(name)
-	// This discards the witness's health check results for DNS pools.
+	// This discards the witness's reports about hosts and DNS pools.
 	tx.Hooks.WitnessRemoved(name)
 }
 
