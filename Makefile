@@ -7,7 +7,7 @@ SEED       ?=
 RUN        ?= all
 ARCH       ?= $(shell $(GO) env GOARCH)
 FUZZTIME   ?= 10s
-VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+VERSION    ?= $(shell git describe --tags --match 'v*' --always --dirty 2>/dev/null || echo dev)
 EPOCH      ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # DATED_VERSION is VERSION followed by the commit time, which determines the order of versions.
 DATED_VERSION := $(or $(shell image/version.sh $(VERSION)),$(VERSION))

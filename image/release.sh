@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 : "${GO:=go}" "${OUT:=out/release}" "${ARCHES:=amd64 arm64 arm}"
-: "${VERSION:=$(git describe --tags --always --dirty)}"
+: "${VERSION:=$(git describe --tags --match 'v*' --always --dirty)}"
 : "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct)}"
 # This is the build cache for the released programs. release-check.sh uses a new one for each build.
 : "${BUILD_CACHE:=$($GO env GOCACHE)}"

@@ -21,7 +21,7 @@ func TestEachWorkTreeChangeGivesNewerVersion(t *testing.T) {
 		cmd := exec.Command("bash", "-ec", `
 			edit() { echo $1 >>$2; touch -d @$((1800000000 + $1)) $2; }
 			commit() { edit $1 a.go; git add .; GIT_COMMITTER_DATE="$((1800000000 + $1)) ${2:-+0000}" git -c user.name=a -c user.email=a@example.org commit -qm m; }
-			`+step+`; "$0" $(git describe --tags --always --dirty 2>/dev/null || echo dev)`, script)
+			`+step+`; "$0" $(git describe --tags --match 'v*' --always --dirty 2>/dev/null || echo dev)`, script)
 		cmd.Dir, cmd.Env = dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir}
 		out, err := cmd.CombinedOutput()
 		if err != nil {
