@@ -33,7 +33,7 @@ packages="$packages $vip_manager"
 	openssh-client openssh-server
 	libvirt-daemon libvirt-daemon-driver-qemu libvirt-clients dbus-daemon polkitd
 	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage
-	ansible-core debootstrap python3-urllib3
+	ansible-core debootstrap podman crun python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
 	chromium firefox-esr fonts-dejavu-core
 	ctdb ethtool python3-samba samba samba-vfs-modules smbclient rsync lsof socat galera-4 galera-arbitrator-4
@@ -134,7 +134,8 @@ if [ -d /run/systemd/system ]; then
 	*" vip-manager2 "*) systemctl disable --now vip-manager >/dev/null 2>&1 || true ;;
 	esac
 	for pair in samba:smbd samba:nmbd ctdb:ctdb glusterfs-server:glusterd galera-arbitrator-4:garb \
-		samba:samba-ad-dc ceph-common:ceph.target ceph-common:rbdmap ceph-mon:ceph-crash; do
+		samba:samba-ad-dc podman:podman.socket podman:podman.service podman:podman-auto-update.timer \
+		ceph-common:ceph.target ceph-common:rbdmap ceph-mon:ceph-crash; do
 		case " $missing " in
 		*" ${pair%:*} "*) systemctl disable --now "${pair#*:}" >/dev/null 2>&1 || true ;;
 		esac
