@@ -19,7 +19,7 @@ clean_up() {
 }
 trap clean_up EXIT
 
-print_step "$(sha256sum --quiet -c SHA256SUMS && echo "the checksums are correct")"
+sha256sum --quiet -c SHA256SUMS || fail "a file does not match its checksum"
 if command -v lintian >/dev/null; then
 	lintian --fail-on error,warning ./*_"$arch".deb || fail "lintian reported errors or warnings"
 fi

@@ -25,7 +25,7 @@ jobs:
           - raft-long
           - sim sim-mutations
           - fuzz
-          - release
+          - release release-check
           - image-test
           - integration
           - integration RUN=alerts
@@ -40,4 +40,6 @@ jobs:
         with:
           fetch-depth: 0
       - run: git config --global --add safe.directory '*'
+      - if: startsWith(matrix.target, 'release')
+        run: apt-get update && apt-get install -y dosfstools mtools e2fsprogs zstd qemu-utils jq
       - run: make ${{ matrix.target }}

@@ -64,7 +64,7 @@ func newAnsibleSetup(t *testing.T) *ansibleSetup {
 	release := os.Getenv("QUORATE_RELEASE")
 	if release == "" {
 		release = t.TempDir()
-		s.runLocally("OUT=" + release + " ARCHES=" + runtime.GOARCH + ` "$REPO/image/release.sh"`)
+		s.runLocally("APPLIANCES=no OUT=" + release + " ARCHES=" + runtime.GOARCH + ` "$REPO/image/release.sh"`)
 	}
 	s.runLocally(`cp -r "$REPO"/examples/ansible/* . && mkdir packages && cp ` + release + "/*.deb packages/")
 	must.WriteFile(t, filepath.Join(s.dir, "billing.yaml"), billingConfig)
