@@ -37,10 +37,7 @@ func TestAppliance(t *testing.T) {
 	requireQEMU(t)
 	a := newAppliance(t, "v9.1.0")
 	if *full { // The client libraries take minutes to compile.
-		a.OnDemand = map[ondemand.Program][]byte{
-			ondemand.VMFence: buildProgram(t, a.Version, "-tags", "vmclients", "../../cmd/witness-vmfence"),
-			ondemand.BGP:     buildProgram(t, a.Version, "../../cmd/witness-bgp"),
-		}
+		a.OnDemand = buildOnDemandPrograms(t, a.Version)
 	}
 	files, client := initWitnessFiles(t, "w1", guestIP)
 	disk, size := flashDisk(t, a, files...)
@@ -74,6 +71,14 @@ func TestAppliance(t *testing.T) {
 	again := startVM(t, disk, guestIP, "-no-reboot").waitForConsole("this witness is now the Raft leader")
 	t.Logf("after a power cut it votes %.1f s after the kernel's start, %.1f s after power-on",
 		again.Seconds(), time.Since(began).Seconds())
+}
+
+// buildOnDemandPrograms compiles the child programs that a released appliance contains.
+func buildOnDemandPrograms(t *testing.T, version string) map[ondemand.Program][]byte {
+	return map[ondemand.Program][]byte{
+		ondemand.VMFence: buildProgram(t, version, "-tags", "vmclients", "../../cmd/witness-vmfence"),
+		ondemand.BGP:     buildProgram(t, version, "../../cmd/witness-bgp"),
+	}
 }
 
 var residentMemoryMetric = regexp.MustCompile(`(?m)^process_resident_memory_bytes (\S+)`)

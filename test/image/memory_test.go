@@ -1,0 +1,178 @@
+//go:build integration
+
+package image
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/test/fakepatroni"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+)
+
+const (
+	activeClusters = 100
+	// Each loop of a cluster writes three keys, so a snapshot is due after 28 loops. Raft takes it
+	// within four minutes, which are another 24 loops.
+	patroniLoops = 55
+)
+
+// TestMemoryWithActiveClusters runs 100 simulated Patroni clusters against an appliance with
+// machineMiB of RAM. The appliance is the only witness, so it is the Raft leader and has the TLS
+// connections of all members.
+func TestMemoryWithActiveClusters(t *testing.T) {
+	requireFullRun(t, true, "`make image-test` runs this one: it takes at least ten minutes")
+	r := newRack(t)
+	a := newAppliance(t, "v9.1.0")
+	a.OnDemand = buildOnDemandPrograms(t, a.Version)
+	disk, _ := flashDisk(t, a, r.firstWitnessFiles()...)
+	// Scrolling the log on an emulated screen would take much of the CPU time.
+	m := r.startMachine(1, disk, "-no-reboot", "-vga", "none")
+	m.waitForConsole("this witness is now the Raft leader")
+	callAPI := func(method, path, body string) (response string) {
+		mustPoll(t, bootTimeout, path, func(ctx context.Context) (err error) {
+			response, err = m.callAPI(ctx, r.clientTLS, method, path, body)
+			return err
+		})
+		return response
+	}
+
+	config := fakepatroni.Config(activeClusters, m.address)
+	for i := range config.Hosts {
+		config.Hosts[i].Addresses = []string{memberAddress(i)}
+	}
+	callAPI("PUT", "/v1/config?by=test", string(must.Get(json.Marshal(config))(t)))
+	members := r.startPatroniMembers(m)
+
+	var peakMiB, previousCPU float64
+	var metrics string
+	must.NoError(t, lab.PollEvery(t.Context(), 8*bootTimeout, 15*time.Second, "all loops", func(context.Context) error {
+		metrics = callAPI("GET", "/metrics", "")
+		peakMiB = max(peakMiB, readMetric(t, metrics, "process_resident_memory_bytes")/(1<<20))
+		cpu := readMetric(t, metrics, "process_cpu_seconds_total")
+		must.Equal(t, cpu >= previousCPU, true, "witnessd has restarted")
+		previousCPU = cpu
+		loops := int64(patroniLoops)
+		for _, member := range members {
+			loops = min(loops, member.CompletedLoops.Load())
+		}
+		t.Logf("after %d loops, witnessd has used %.0f s of CPU time and up to %.0f MiB", loops, cpu, peakMiB)
+		return lab.ErrorUnless(loops == patroniLoops, loops)
+	}))
+
+	primaries := 0
+	for _, member := range members {
+		must.Equal(t, member.LeasesLost.Load(), 0, "leases lost by", member.Cluster, member.Name)
+		if member.PrimarySince.Load() != 0 {
+			primaries++
+		}
+	}
+	must.Equal(t, primaries, activeClusters)
+	must.Contain(t, callAPI("GET", "/v1/status", ""), `"c99"`)
+	if peakMiB > machineMiB/2 {
+		t.Error("witnessd uses more than half of the memory, which leaves too little for an update")
+	}
+	if strings.Contains(strings.ToLower(strings.Join(m.consoleLines(), "\n")), "out of memory") {
+		t.Error("the appliance ran out of memory")
+	}
+}
+
+// memberAddress returns an address in the rack that neither a witness nor the operator's host has.
+func memberAddress(member int) string {
+	if member < 80 {
+		return fmt.Sprint("10.0.2.", 20+member)
+	}
+	return fmt.Sprint("10.0.2.", 21+member)
+}
+
+// startPatroniMembers runs two members of each cluster on the operator's host until the test ends.
+func (r *rack) startPatroniMembers(m *vm) (members []*fakepatroni.Member) {
+	t, host := r.t, r.operatorHost
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	fakepatroni.ServeProbesOn(t.Context(), must.Get(host.Listen(t.Context(), "0.0.0.0:8008"))(t))
+	clientTLS := r.clientTLS.Clone()
+	clientTLS.ServerName = m.address
+	slots := make(chan struct{}, maxOpenRequests)
+	dial := func(ctx context.Context, local, server string) (net.Conn, error) {
+		conn := &pacedConn{slots: slots}
+		conn.acquireSlot()
+		plain, err := host.DialFrom(ctx, local, server)
+		if err != nil {
+			conn.releaseSlot()
+			return nil, err
+		}
+		conn.Conn = tls.Client(plain, clientTLS)
+		return conn, nil
+	}
+	for i := range 2 * activeClusters {
+		host.Run(t, "ip", "address", "add", memberAddress(i)+"/32", "dev", "lo")
+		member := &fakepatroni.Member{
+			Cluster:  fakepatroni.ClusterName(i / 2),
+			Name:     []string{"a", "b"}[i%2],
+			Primary:  i%2 == 0,
+			Address:  memberAddress(i),
+			Port:     8008,
+			Servers:  []string{m.address + ":2379"},
+			Dial:     dial,
+			TTL:      bootTimeout, // The test measures memory, so a slow emulator must not cause a failover.
+			LoopWait: 10 * time.Second,
+		}
+		members = append(members, member)
+		running.Go(func() { member.Run(t.Context()) })
+	}
+	return members
+}
+
+const maxOpenRequests = 4
+
+// pacedConn adapts the members to the speed of the emulated CPU. A request occupies a shared slot until
+// its response begins, and never times out. Members that time out would all repeat their TLS handshakes.
+type pacedConn struct {
+	net.Conn
+	slots   chan struct{}
+	hasSlot atomic.Bool
+}
+
+func (c *pacedConn) acquireSlot() {
+	if !c.hasSlot.Swap(true) {
+		c.slots <- struct{}{}
+	}
+}
+
+func (c *pacedConn) releaseSlot() {
+	if c.hasSlot.Swap(false) {
+		<-c.slots
+	}
+}
+
+func (c *pacedConn) Write(p []byte) (int, error) {
+	c.acquireSlot()
+	return c.Conn.Write(p)
+}
+
+func (c *pacedConn) Read(p []byte) (int, error) {
+	defer c.releaseSlot()
+	return c.Conn.Read(p)
+}
+
+func (*pacedConn) SetDeadline(time.Time) error { return nil }
+
+// readMetric returns the value of a metric without labels from the Prometheus text format.
+func readMetric(t *testing.T, metrics, name string) float64 {
+	t.Helper()
+	_, rest, found := strings.Cut(metrics, "\n"+name+" ")
+	must.Equal(t, found, true, "the metric", name)
+	value, _, _ := strings.Cut(rest, "\n")
+	return must.Get(strconv.ParseFloat(value, 64))(t)
+}
