@@ -31,9 +31,10 @@ witness, even without a quorum. For each CLUSTER, it adds the failover history a
 result of every failover rule. It also adds this machine's logs of witnessd and
 witness-agent. The command requires the viewer role, and uploads nothing.
 
-The bundle omits passwords, keys and tokens, and shortens each URL to its host and port.
-It does contain host names, addresses, user names, and text that operators have entered.
-Review the bundle before you share it.
+The bundle omits the passwords, keys and tokens that Quorate stores, and shortens each URL
+to its host and port. Secrets that your own scripts print to the journal or to the output
+of a plan step cannot be masked. The bundle also contains host names, addresses, user
+names, and text that operators have entered. Review the bundle before you share it.
 
 If no witness returns its status, the bundle has only local data and the exit code is 1.`,
 		example: "  witnessctl support-bundle\n  witnessctl support-bundle demo --out failover.zip",
