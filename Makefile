@@ -18,7 +18,7 @@ CHILDREN := ./cmd/witness-vmfence ./cmd/witness-bgp
 
 FAST_COMPILE := -gcflags='all=-l -dwarf=false'
 
-.PHONY: help build test race lint lint-ui fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak campaigns demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint lint-ui fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak campaigns demo run integration image image-test oci release release-check baseline nightly clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
@@ -135,19 +135,22 @@ image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (r
 	test/install.sh
 	$(MAKE) image ARCH=amd64 BOARD=
 	GO=$(GO) image/disk-check.sh amd64
-	$(GO) test -tags integration -count=1 -v -timeout 150m ./test/image -args -full
-	$(GO) test -tags integration -count=1 -v -timeout 60m -run 'TestAppliance|TestKernelWithoutFirmware|TestUpdate|TestWatchdog|TestIPv6Only' ./test/image -args -full -arch arm64
+	$(GO) test -tags integration -count=1 -v -timeout 180m ./test/image -args -full
+	$(GO) test -tags integration -count=1 -v -timeout 90m -run 'TestAppliance|TestMemoryWithActiveClusters|TestKernelWithoutFirmware|TestUpdate|TestWatchdog|TestIPv6Only' ./test/image -args -full -arch arm64
 
 oci: ## build a reproducible OCI container image for ARCH
 	@mkdir -p out/bin-$(ARCH)
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags vmclients -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl $(CHILDREN)
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage -arch $(ARCH) -bin out/bin-$(ARCH) -version $(VERSION)
 
-release: ## build the release in out/release: archives, deb and rpm packages, OCI images, SBOMs and checksums
+release: ## build the release in out/release: packages, container and appliance images, SBOMs, and checksums signed with KEY=file
 	GO=$(GO) image/release.sh
 
 release-check: # Builds the release twice, in separate directories with separate caches, and compares the results.
 	GO=$(GO) image/release-check.sh
+
+baseline: ## record the stored data and the interfaces that later versions must stay compatible with
+	$(GO) test -vet=off -count=1 -run '^TestBaseline' ./witness ./witness/daemon -args -record-baseline
 
 clean: ## remove bin/ and out/
 	rm -rf $(BIN) out

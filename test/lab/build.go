@@ -75,8 +75,16 @@ func WithCommit(t testing.TB, commit string) func(*Node) {
 	return func(n *Node) { n.Program = program }
 }
 
+// BaselineCommit returns the last commit that recorded the upgrade baseline. The backup identifies
+// that commit, because it is encrypted differently in each recording.
+func BaselineCommit(t testing.TB) string {
+	t.Helper()
+	must.Equal(t, runShell(t, "git rev-parse --is-shallow-repository"), "false\n", "the full Git history is required")
+	return strings.TrimSpace(runShell(t, "git log -1 --format=%H -- 'test/baseline/testdata/*.backup'"))
+}
+
 // BuildNextRelease returns the path of a witnessd that is built from this tree with the next
-// feature level. It is the target of upgrade tests until there is a real release to upgrade from.
+// feature level. It is the target of upgrade tests while the tree has the level of the baseline.
 func BuildNextRelease(t testing.TB) string {
 	t.Helper()
 	return BuildWith(t, t.TempDir(), "next", "cmd/witnessd", NextFeatureLevel(t))

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/baseline"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/lab/etcdclient"
 	"github.com/quorate/quorate/test/must"
@@ -19,12 +20,17 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// TestRollingUpgrade replaces the witnesses one at a time with a build of the next feature level.
-// Database writes, quorum votes and etcd writes must continue. The test does not run in parallel
-// with others: while one witness is down, a delay of half a second on another one loses the quorum.
+// TestRollingUpgrade starts the witnesses of the baseline commit, and replaces them one at a time
+// with a build of this tree that has the next feature level. Database writes, quorum votes and etcd
+// writes must continue. The test does not run in parallel with others: while one witness is down, a
+// delay of half a second on another one loses the quorum.
 func TestRollingUpgrade(t *testing.T) {
-	next := lab.BuildNextRelease(t)
-	s := newWitnessStack(t, stackOptions{withCorosync: true})
+	oldLevel := baseline.FeatureLevel(t)
+	next := lab.Build(t, "cmd/witnessd")
+	if oldLevel == entry.MaxFeatureLevel {
+		next = lab.BuildNextRelease(t)
+	}
+	s := newWitnessStack(t, stackOptions{withCorosync: true, commit: lab.BaselineCommit(t)})
 	var devices []*qdevice.Device
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -52,7 +58,7 @@ func TestRollingUpgrade(t *testing.T) {
 	start := time.Now()
 
 	for _, n := range s.witnessesWithLeaderLast(t) {
-		must.Equal(t, must.Get(n.Status(ctx))(t).Level, entry.MaxFeatureLevel, "before the upgrade of", n.Name)
+		must.Equal(t, must.Get(n.Status(ctx))(t).Level, oldLevel, "before the upgrade of", n.Name)
 		n.Program = next
 		s.restartWitness(t, n)
 		s.waitSameDigest(t) // Both versions must agree, and the restarted witness must be a voter.
@@ -64,7 +70,7 @@ func TestRollingUpgrade(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			return lab.ErrorUnless(status.Level == entry.MaxFeatureLevel+1, status)
+			return lab.ErrorUnless(status.Level == oldLevel+1, status)
 		})
 	}
 	s.waitSameDigest(t)
