@@ -77,6 +77,7 @@ nav:
           - Appliance as a VM: guides/appliance-vm.md
           - Containers: guides/containers.md
           - Ansible: guides/ansible.md
+          - guides/verify-release.md
       - Operate:
           - guides/access-control.md
           - guides/certificates.md
@@ -117,6 +118,8 @@ nav:
       - reference/health.md
       - reference/limits.md
       - reference/support.md
+      - reference/compatibility.md
+      - reference/release-notes.md
   - Development:
       - dev/architecture.md
       - dev/design.md
