@@ -82,8 +82,10 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	if peakMiB > machineMiB/2 {
 		t.Error("witnessd uses more than half of the memory, which leaves too little for an update")
 	}
-	if strings.Contains(strings.ToLower(strings.Join(m.consoleLines(), "\n")), "out of memory") {
-		t.Error("the appliance ran out of memory")
+	for _, line := range m.consoleLines() {
+		if strings.Contains(strings.ToLower(line), "out of memory") || strings.Contains(line, "SIGABRT") {
+			t.Errorf("witnessd was killed: %s", line)
+		}
 	}
 }
 
