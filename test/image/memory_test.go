@@ -37,7 +37,12 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	a.OnDemand = buildOnDemandPrograms(t, a.Version)
 	disk, _ := flashDisk(t, a, r.firstWitnessFiles()...)
 	// Scrolling the log on an emulated screen would take much of the CPU time.
-	m := r.startMachine(1, disk, "-no-reboot", "-vga", "none")
+	options := []string{"-no-reboot", "-vga", "none"}
+	if *arch == "amd64" {
+		// With the default CPU model, the witness failed its health checks on a busy host.
+		options = append(options, "-cpu", "Nehalem,+rdrand")
+	}
+	m := r.startMachine(1, disk, options...)
 	m.waitForConsole("this witness is now the Raft leader")
 	callAPI := func(method, path, body string) (response string) {
 		mustPoll(t, bootTimeout, path, func(ctx context.Context) (err error) {
