@@ -70,7 +70,7 @@ func TestSnapshotEncodesOnce(t *testing.T) {
 	s := someState(1000)
 	var got strings.Builder
 	must.NoError(t, snapshot{s}.write(&got))
-	want := fmt.Sprintf("{\"format\":1,\"index\":1003,\"hash\":%q}\n%s", s.Hash(), must.Get(s.Marshal())(t))
+	want := fmt.Sprintf("{\"format\":2,\"index\":1003}\n%s\n%s", must.Get(s.Marshal())(t), s.Hash())
 	if got.String() != want {
 		t.Errorf("the stored form has changed: %.200s", got.String())
 	}
