@@ -75,7 +75,8 @@ func TestSoak(t *testing.T) {
 	interrupted, stop := signal.NotifyContext(t.Context(), os.Interrupt)
 	defer stop()
 	r.started = time.Now()
-	for number := 1; time.Since(r.started) < *durationFlag && interrupted.Err() == nil; number++ {
+	hasMoreFaults := func() bool { return time.Since(r.started) < *durationFlag || len(order.late) > 0 }
+	for number := 1; hasMoreFaults() && interrupted.Err() == nil; number++ {
 		s := &step{run: r, number: number, random: rand.New(rand.NewPCG(seed, uint64(number)))}
 		s.isLate = time.Since(r.started) > *durationFlag*3/4
 		name, began := order.nextFault(s.isLate), time.Now()
