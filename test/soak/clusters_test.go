@@ -194,7 +194,8 @@ func (d *deployment) addPair(t *testing.T, service pairs.Service, port int, c *c
 		config := fmt.Sprintf(agentConfig,
 			d.witnesses.URLs(), admin.CA, admin.Cert, admin.Key, m.Dir, c.name, name, service.SetUp(t, m))
 		if c.name == mariadbName {
-			config += fmt.Sprintf("virtual_ips: [{cluster: %s, member: %s, addresses: [%s]}]\n", c.name, name, virtualIP)
+			config += fmt.Sprintf("virtual_ips: [{cluster: %s, member: %s, addresses: [%s]}]\n",
+				c.name, name, virtualIP)
 		}
 		lab.WriteFile(t, m.Dir, "agent.yaml", config)
 		must.NoError(t, os.Symlink(lab.WriteFile(t, d.lab.LogDir(), h.Name()+"-server.log", ""), m.Dir+"/log"))

@@ -141,7 +141,7 @@ func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error
 		s.role = "leader"
 	}
 	s.values = [...]float64{
-		readMetric("go_memstats_next_gc_bytes") / mebibyte, // The goal is a multiple of the live heap.
+		readMetric("go_memstats_next_gc_bytes") / mebibyte, // The goal grows with the live heap.
 		readMetric("process_resident_memory_bytes") / mebibyte,
 		readMetric("go_goroutines"),
 		readMetric("process_open_fds"),

@@ -45,7 +45,8 @@ func (r *run) saveProfiles(t *testing.T, moment string) {
 	for _, n := range r.witnesses.Nodes {
 		for _, name := range []string{"heap", "goroutine"} {
 			if p, _, err := readProfile(ctx, n, name); err == nil {
-				lab.WriteFile(t, r.lab.LogDir(), fmt.Sprintf("profiles/%s-%s-%s.pb.gz", moment, n.Name, name), string(p))
+				file := fmt.Sprintf("profiles/%s-%s-%s.pb.gz", moment, n.Name, name)
+				lab.WriteFile(t, r.lab.LogDir(), file, string(p))
 			}
 		}
 	}
