@@ -74,7 +74,7 @@ func (a *attacker) greetAsPeer(as string, cfg *tls.Config) error {
 	defer raw.Close()
 	_ = raw.SetDeadline(time.Now().Add(waitTimeout))
 	conn := tls.Client(raw, cfg)
-	text := fmt.Appendf(nil, `{"v":1,"cluster":"quorate","from":%q,"to":"w1","disk":"00"}`, as)
+	text := fmt.Appendf(nil, `{"v":2,"cluster":"quorate","from":%q,"to":"w1","disk":"00"}`, as)
 	// A frame consists of a type byte, a 16-bit length and the JSON body.
 	if _, err := conn.Write(append(binary.BigEndian.AppendUint16([]byte{'Q'}, uint16(len(text))), text...)); err !=
 		nil {

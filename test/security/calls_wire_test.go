@@ -172,7 +172,7 @@ func (r *callsFixture) dnsProbes() callProbes {
 // peerProbes returns a probe for each call on the port between witnesses. A probe greets as the
 // witness w9, and makes the call with an empty request.
 func (r *callsFixture) peerProbes() callProbes {
-	const greeting = `{"v":1,"cluster":"lab","from":"w9","disk":"1"}`
+	const greeting = `{"v":2,"cluster":"lab","from":"w9","disk":"1"}`
 	probes := callProbes{}
 	for _, method := range append(consensus.RPCMethods(), "Raft", "any other") {
 		probes[method] = func(callerName string) bool {

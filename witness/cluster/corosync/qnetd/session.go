@@ -154,7 +154,7 @@ func (c *session) serve() {
 	c.server.removeSession(c)
 	// Only a client that has named a cluster counts as refused. A port scan does not.
 	if c.wasRefused {
-		c.denyClient("the client's handshake was rejected. Check its corosync cluster name and its certificate")
+		c.denyClient("unknown cluster or certificate") // This text also becomes the rule ID of the event.
 	}
 	if c.wasRefused && c.server.OnRefused != nil {
 		c.server.OnRefused(c.requestedCluster, c.addr, end.reason)
