@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/tick"
 )
 
 const (
@@ -70,6 +71,9 @@ func (h *commitNotifier) AppendEntries(
 	}
 	succeeded := err == nil && res.Success
 	isHeartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if err != nil && !isHeartbeat {
+		h.awaitFollower(string(id))
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !isHeartbeat {
@@ -83,6 +87,19 @@ func (h *commitNotifier) AppendEntries(
 	}
 	h.sendLocked(id, follower)
 	return err
+}
+
+// awaitFollower delays the error of a replication request until the follower responds to a
+// heartbeat. hashicorp/raft doubles its pause after each error, up to 10 s. A witness that returns
+// would receive no entries for that long, so the cluster could not survive another failure.
+func (h *commitNotifier) awaitFollower(name string) {
+	lead, failedAt := h.node.leadership.Load(), time.Now()
+	for lead != nil && !lead.transferStarted.Load() && h.node.isMember(name) {
+		hasResponded := h.node.peers.get(name).lastAppendResponse.After(failedAt)
+		if hasResponded || !tick.Sleep(lead.ctx, maxCommitDelay) {
+			return
+		}
+	}
 }
 
 // send sends a request. If a request without entries gets no prompt response, send repeats it on

@@ -281,3 +281,37 @@ func TestOverloadedLeaderExtendsLeasesAfterALossOfContact(t *testing.T) {
 		}
 	})
 }
+
+func TestReturningFollowerCatchesUpAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		for _, seconds := range []time.Duration{15, 25, 40} {
+			name := l.follower().name
+			l.stop(name)
+			l.put("/k", "v")
+			time.Sleep(seconds * time.Second)
+			began := time.Now()
+			l.start(name)
+			l.awaitConvergence()
+			if took := time.Since(began); took > 2*time.Second {
+				t.Errorf("after %d s of downtime, the follower received the log after %s", seconds, took)
+			}
+		}
+	})
+}
+
+func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		name := l.follower().name
+		l.stop(name)
+		for range 3 {
+			l.put("/k", "v")
+			time.Sleep(time.Second)
+			if l.leader().TransferLeadership(t.Context(), name) == nil {
+				t.Fatal("a stopped witness became the leader")
+			}
+		}
+		time.Sleep(30 * time.Second)
+		l.put("/k", "v")
+	})
+}

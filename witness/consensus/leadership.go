@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -32,6 +33,10 @@ type leadership struct {
 	lessor *lessor.Lessor
 
 	resetter checkpointResetter
+
+	// transferStarted ends the waiting in commitNotifier.awaitFollower. Raft rejects all writes
+	// during a transfer, and a transfer can wait for the goroutine that awaitFollower blocks.
+	transferStarted atomic.Bool
 
 	work chan func() // work passes functions to the serveWork goroutines.
 

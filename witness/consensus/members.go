@@ -151,6 +151,9 @@ func (n *Node) transferLeadershipTo(ctx context.Context, raftNode *raft.Raft, na
 	if name == n.opts.Name {
 		return nil
 	}
+	if lead := n.leadership.Load(); lead != nil {
+		lead.transferStarted.Store(true)
+	}
 	if name == "" {
 		return uncertainChangeError(n.awaitFuture(ctx, raftNode.LeadershipTransfer()))
 	}

@@ -248,7 +248,7 @@ func (n *Node) handOver(raftNode *raft.Raft) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 	defer cancel()
-	if err := n.awaitFuture(ctx, raftNode.LeadershipTransfer()); err != nil {
+	if err := n.transferLeadershipTo(ctx, raftNode, ""); err != nil {
 		n.opts.Log.Info("cannot transfer the Raft leadership, so the other witnesses will hold an election", "err", err)
 	}
 }
