@@ -51,6 +51,9 @@ func (f footprint) publish(t *testing.T, name, unit string, samples [2][]float64
 // TestBuildPeers compiles the programs that the benchmarks compare Quorate with. It runs first,
 // because the benchmarks have no network access.
 func TestBuildPeers(t *testing.T) {
+	if !*growthEnabled {
+		t.Skip("only test/scale/run.sh needs these programs")
+	}
 	lab.Build(t, "cmd/witnessd")
 	lab.Build(t, "cmd/witnessctl")
 	lab.BuildNewestEtcd(t)
