@@ -7,8 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/gctarget"
-	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/daemon"
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
@@ -37,7 +35,6 @@ clients to the new primary through DNS.`,
 			if err != nil {
 				return err
 			}
-			panics.Go(func() { gctarget.Run(cmd.Context()) })
 			return daemon.Run(cmd.Context(), daemon.Options{Config: *cfg, Log: cfg.Log.NewLogger(), Version: version})
 		},
 	}
