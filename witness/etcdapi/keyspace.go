@@ -37,7 +37,7 @@ func (k *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 func (k *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
 	if isFromGateway(ctx) && isStatusUpdate(k.backend.Store(), r) {
 		k.batcher.wait(ctx)
-		if err := k.overload.acquireSlot(ctx, statusUpdateWait); err != nil {
+		if err := k.overload.acquireSlot(ctx); err != nil {
 			return nil, err
 		}
 		defer k.overload.releaseSlot()

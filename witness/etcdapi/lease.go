@@ -32,11 +32,11 @@ func (l *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) 
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
 	if isFromGateway(ctx) {
-		if err := l.overload.acquireSlot(ctx, grantWait); err != nil {
+		if err := l.overload.acquireGrantSlot(ctx); err != nil {
 			l.reportRejection(ctx, accountOf(ctx), "the witness could not create a lease in time")
 			return nil, err
 		}
-		defer l.overload.releaseSlot()
+		defer l.overload.releaseGrantSlot()
 	}
 	ctx, cancel := l.withRequestTimeout(ctx)
 	defer cancel()

@@ -17,10 +17,10 @@ import (
 // An overloaded witness must not let calls time out, because each timeout breaks a connection, and
 // the client then returns with more work. The status updates that Patroni repeats in every loop
 // therefore need one of a few slots, and are rejected first. The lease grants of starting members
-// also need a slot, but may wait longer. Renewals, elections and all other calls never wait for a
-// slot.
+// have their own slots, so that they do not queue behind the status updates of running members.
+// Renewals, elections and all other calls never wait for a slot.
 const (
-	// overloadSlots is how many status updates and lease grants may run concurrently.
+	// overloadSlots is how many status updates, and how many lease grants, may run concurrently.
 	overloadSlots = 32
 	// statusUpdateWait is how long a status update waits for a slot.
 	statusUpdateWait = 500 * time.Millisecond
@@ -32,7 +32,8 @@ const (
 
 // overloadLimiter sheds low-priority requests when the witness cannot keep up.
 type overloadLimiter struct {
-	slots         chan struct{} // slots holds one element for each running request.
+	slots         chan struct{} // slots holds one element for each running status update.
+	grantSlots    chan struct{} // grantSlots holds one element for each running lease grant.
 	lastRejection atomic.Pointer[time.Time]
 	pausedAt      atomic.Pointer[time.Time] // pausedAt is when status updates were last paused.
 }
@@ -53,15 +54,28 @@ func isStatusUpdate(store *kv.Store, r *pb.PutRequest) bool {
 	return strings.HasSuffix(key, "/status") || eligibility.SameReplicaStatus(old.Value, r.Value)
 }
 
-// acquireSlot waits up to maxWait for a slot, and returns ErrGRPCRequestTooManyRequests if it gets
-// none. After a success, the caller must call releaseSlot. During a pause (see recordRenewal),
-// status updates get no slot, but lease grants, which have a longer maxWait, still do.
-func (q *overloadLimiter) acquireSlot(ctx context.Context, maxWait time.Duration) error {
+// acquireSlot gets a slot for a status update. After a success, the caller must call releaseSlot.
+// During a pause (see recordRenewal), status updates get no slot.
+func (q *overloadLimiter) acquireSlot(ctx context.Context) error {
 	slots := q.slots
-	if at := q.pausedAt.Load(); at != nil && time.Since(*at) < statusUpdateWait && maxWait <= statusUpdateWait {
+	if at := q.pausedAt.Load(); at != nil && time.Since(*at) < statusUpdateWait {
 		// A send on a nil channel blocks, so the request waits and is then rejected.
 		slots = nil
 	}
+	return q.acquire(ctx, slots, statusUpdateWait)
+}
+
+// acquireGrantSlot gets a slot for a lease grant. After a success, the caller must call
+// releaseGrantSlot.
+func (q *overloadLimiter) acquireGrantSlot(ctx context.Context) error {
+	return q.acquire(ctx, q.grantSlots, grantWait)
+}
+
+func (q *overloadLimiter) releaseGrantSlot() { <-q.grantSlots }
+
+// acquire waits up to maxWait for one of the slots, and returns ErrGRPCRequestTooManyRequests if it
+// gets none.
+func (q *overloadLimiter) acquire(ctx context.Context, slots chan struct{}, maxWait time.Duration) error {
 	select {
 	case slots <- struct{}{}:
 		return nil

@@ -150,6 +150,7 @@ func (s *Server) newAPI(stopping <-chan struct{}) *api {
 		a.limits.MaxWatches = max(a.limits.MaxWatches, s.Limiter.MaxAuthenticated)
 	}
 	a.overload.slots = make(chan struct{}, overloadSlots)
+	a.overload.grantSlots = make(chan struct{}, overloadSlots)
 	return a
 }
 
