@@ -1,3 +1,3 @@
 // Package scale compares three witnesses with a three-node etcd cluster, one after the other, under
-// the load of 100 to 10,000 simulated Patroni clusters. Run it with `make bench-growth`.
+// the load of 100 to 10,000 simulated Patroni clusters. `make bench` and `make bench-growth` run it.
 package scale
