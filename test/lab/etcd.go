@@ -28,8 +28,14 @@ func BuildNewestEtcd(t testing.TB) string {
 	program := filepath.Join(dir, "etcd")
 	if _, err := os.Stat(program); err != nil {
 		// The go.mod of etcd has replace directives, which `go install` does not accept.
-		runShell(t, `cd "$1" && go mod init peer && go get "$2@$3" && go build -o "$4.new" "$2" && mv "$4.new" "$4"`,
-			t.TempDir(), "go.etcd.io/etcd/server/v3", NewestEtcdVersion, program)
+		const script = `set -e
+			workdir=$1 module=$2 version=$3 program=$4
+			cd "$workdir"
+			go mod init peer
+			go get "$module@$version"
+			go build -o "$program.new" "$module"
+			mv "$program.new" "$program"`
+		runShell(t, script, t.TempDir(), "go.etcd.io/etcd/server/v3", NewestEtcdVersion, program)
 	}
 	return program
 }
