@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/fencing"
@@ -59,6 +60,15 @@ func TestFailedStorageFenceIsNotCalledAPowerOff(t *testing.T) {
 	afterBMC := powerOff(t, fencing.Level{newStuck()}, fencing.Level{storageDevice{newStuck()}})
 	must.Contain(t, afterBMC.Reason, "may still be running", "the power state of the host")
 
-	unblock := powerOn(t, fencing.Level{storageDevice{&scriptedDevice{state: constantState(fencing.PowerOff)}}})
-	must.Contain(t, unblock.Evidence.Devices[0].Error, "the removal of the storage fence")
+	// The two timeouts are equal by default, so each case shortens the one that must expire first.
+	for want, timing := range map[string]fencing.Timing{
+		"the removal of the storage fence": {OnAttemptTimeout: 10 * time.Second},
+		"the fencing operation timed out":  {OperationTimeout: 10 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			blocked := storageDevice{&scriptedDevice{state: constantState(fencing.PowerOff)}}
+			unblock := fencing.On(t.Context(), newHost(fencing.Level{blocked}), timing)
+			must.Contain(t, unblock.Evidence.Devices[0].Error, want)
+		})
+	}
 }

@@ -133,7 +133,7 @@ func newOperation(host Host, t Timing) *operation {
 // withDeadline returns a context that ends after Timing.OperationTimeout.
 func (op *operation) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, op.timing.OperationTimeout,
-		fmt.Errorf("the power operation timed out after %v", op.timing.OperationTimeout))
+		fmt.Errorf("the fencing operation timed out after %v", op.timing.OperationTimeout))
 }
 
 // recordRun adds the evidence of a finished attempt on one device to the operation, and notes the

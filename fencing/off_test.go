@@ -256,7 +256,7 @@ func TestOperationDeadlineAndCancel(t *testing.T) {
 		if r.Outcome != fencing.Unknown || elapsedTime(r) != 10*time.Second {
 			t.Errorf("%s after %v: %s", r.Outcome, elapsedTime(r), r.Reason)
 		}
-		if !strings.Contains(r.Reason, "the power operation timed out after 10s") {
+		if !strings.Contains(r.Reason, "the fencing operation timed out after 10s") {
 			t.Error(r.Reason)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
