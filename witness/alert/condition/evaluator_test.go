@@ -271,7 +271,9 @@ func TestReports(t *testing.T) {
 				return LocalStatus{}
 			}
 		}}
+		calls := make(chan struct{}, 100)
 		n.Witness("w2").SetCallHandler(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
+			calls <- struct{}{}
 			raw, err := other.HandleRPC(ctx, "w1", req)
 			if len(raw) > 0 {
 				sent <- len(raw)
@@ -281,6 +283,7 @@ func TestReports(t *testing.T) {
 		r, entries := &Collector{Node: n}, len(n.Entries())
 		memlog.Go(t, r.Run)
 		time.Sleep(time.Minute + time.Second)
+		must.Equal(t, len(calls) <= 5, true, "an unchanged report causes few calls")
 		close(late)
 		time.Sleep(refreshInterval)
 		must.Equal(t, len(r.Reports()["w2"]), 1)

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,7 @@ const RPCMethod = "alert.own"
 
 const (
 	refreshInterval       = 2 * time.Second
+	longPollTime          = 15 * time.Second
 	maxReportedConditions = 50 // maxReportedConditions limits the conditions in the report of one witness.
 )
 
@@ -37,47 +39,64 @@ type Collector struct {
 	hashes map[string][]byte
 }
 
-// HandleRPC serves [RPCMethod], and returns the local conditions of this witness as JSON. The
-// response is empty if the request is the SHA-256 hash of that JSON, which means that the caller is
-// up to date.
-func (r *Collector) HandleRPC(_ context.Context, _ string, knownHash []byte) ([]byte, error) {
-	all := new(r.LocalStatus()).Conditions(time.Now())
-	raw, err := json.Marshal(all[:min(len(all), maxReportedConditions)])
-	if sum := sha256.Sum256(raw); bytes.Equal(sum[:], knownHash) {
-		return nil, nil
+// HandleRPC serves [RPCMethod], and returns the local conditions of this witness as JSON. The request
+// is empty, or is the SHA-256 hash of the JSON that the caller has. If that hash is up to date, the
+// call waits up to longPollTime for a change, and returns an empty response if there is none.
+func (r *Collector) HandleRPC(ctx context.Context, _ string, knownHash []byte) ([]byte, error) {
+	for started := time.Now(); ; {
+		all := new(r.LocalStatus()).Conditions(time.Now())
+		raw, err := json.Marshal(all[:min(len(all), maxReportedConditions)])
+		if sum := sha256.Sum256(raw); !bytes.Equal(sum[:], knownHash) {
+			return raw, err
+		}
+		if time.Since(started) >= longPollTime || !tick.Sleep(ctx, refreshInterval) {
+			return nil, nil
+		}
 	}
-	return raw, err
 }
 
-// Run refreshes the reports of all witnesses periodically, until ctx is canceled.
+// Run keeps the reports of all witnesses up to date, until ctx is canceled. It uses long polling,
+// because the reports rarely change, and every call is traffic between the sites.
 func (r *Collector) Run(ctx context.Context) error {
-	ticker := tick.NewTicker(refreshInterval)
-	defer ticker.Stop()
+	var polls panics.Jobs
+	defer polls.Wait()
+	var pending sync.Map // The keys are the witnesses to which a call is in progress.
 	for {
-		var wg panics.Jobs
 		v := r.Node.View()
-		for _, names := range [][]string{v.Voters, v.NonVoters} {
-			for _, name := range names {
-				wg.Go(func() { r.Refresh(ctx, name) })
+		for _, name := range slices.Concat(v.Voters, v.NonVoters) {
+			if _, isPending := pending.LoadOrStore(name, true); !isPending {
+				polls.Go(func() {
+					defer pending.Delete(name)
+					r.awaitChange(ctx, name)
+				})
 			}
 		}
-		wg.Wait()
-		select {
-		case <-ctx.Done():
+		if !tick.Sleep(ctx, refreshInterval) {
 			return nil
-		case <-ticker.C:
 		}
 	}
 }
 
-// Refresh fetches the report of the named witness, which may be this one. If the call fails or
-// nothing has changed, the previous report is kept.
-func (r *Collector) Refresh(ctx context.Context, name string) {
-	ctx, cancel := context.WithTimeout(ctx, refreshInterval)
-	defer cancel()
+func (r *Collector) awaitChange(ctx context.Context, name string) {
+	if name == r.Node.Name() {
+		r.Refresh(ctx, name)
+		return
+	}
 	r.mu.Lock()
 	knownHash := r.hashes[name]
 	r.mu.Unlock()
+	r.fetchReport(ctx, name, knownHash, longPollTime+2*refreshInterval)
+}
+
+// Refresh fetches the report of the named witness now. That witness may be this one. If the call
+// fails, the previous report is kept.
+func (r *Collector) Refresh(ctx context.Context, name string) {
+	r.fetchReport(ctx, name, nil, refreshInterval)
+}
+
+func (r *Collector) fetchReport(ctx context.Context, name string, knownHash []byte, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
 	var reported []alert.Condition
 	raw, err := r.Node.Call(ctx, name, RPCMethod, knownHash)
 	if err != nil || len(raw) == 0 || json.Unmarshal(raw, &reported) != nil {
@@ -85,12 +104,15 @@ func (r *Collector) Refresh(ctx context.Context, name string) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	sum := sha256.Sum256(raw)
+	if bytes.Equal(sum[:], r.hashes[name]) {
+		return
+	}
 	r.reports = maps.Clone(r.reports)
 	if r.reports == nil {
 		r.reports = map[string][]alert.Condition{}
 		r.hashes = map[string][]byte{}
 	}
-	sum := sha256.Sum256(raw)
 	r.reports[name] = reported
 	r.hashes[name] = sum[:]
 }
