@@ -646,6 +646,7 @@ func checkHeadStart(s *cluster.Registry, c *cluster.Cluster, member string, now 
 	state := StateOf(c)
 	targetHost, _ := switchoverTarget(s, c)
 	isSwitchover := targetHost != ""
+	targetHost = cmp.Or(targetHost, restoredPrimaryHost(c))
 	switch {
 	case isPreferredHost(s, c, c.Spec.Member(member).Host, targetHost):
 		return nil
@@ -672,8 +673,26 @@ func checkHeadStart(s *cluster.Registry, c *cluster.Cluster, member string, now 
 	return nil
 }
 
-// isPreferredHost reports whether a host gets a head start. During a switchover, only targetHost
-// does. If targetHost is "", every host at the cluster's preferred site does.
+// restoredPrimaryHost returns the host of the member that was the primary in the backup, until the
+// first promotion after a restore. The restore ends that member's session, so it has to step down
+// and acquire the lease again. The result is "" if the member is disconnected or lacks data, which
+// suggests that the primary has changed since the backup.
+func restoredPrimaryHost(c *cluster.Cluster) string {
+	spec := c.Spec.Member(c.LastPrimary)
+	if !isRestored(c) || spec == nil {
+		return ""
+	}
+	state := StateOf(c)
+	former := state.Replica(spec.Name)
+	isAhead := func(other Replica) bool { return !former.Report.hasAllDataOf(&other.Report) }
+	if former.Session == 0 || slices.ContainsFunc(state.Replicas, isAhead) {
+		return ""
+	}
+	return spec.Host
+}
+
+// isPreferredHost reports whether a host gets a head start. If targetHost is set, only that host
+// does. Otherwise every host at the cluster's preferred site does.
 func isPreferredHost(s *cluster.Registry, c *cluster.Cluster, host, targetHost string) bool {
 	if targetHost != "" {
 		return host == targetHost

@@ -300,7 +300,28 @@ func TestAfterARestore(t *testing.T) {
 	env.sessionNumbers["job/b"] = 1
 	env.expectAcquire("job/b", ready, "a has not reported")
 	env.expectAcquire("job/a", lease.MemberReport{}, "does not report that it is ready")
+	env.expectAcquire("job/b", ready, "a is preferred")
+	env.advanceTime(ttl)
 	env.expectAcquire("job/b", ready, "holds")
+}
+
+func TestRestoreKeepsThePrimary(t *testing.T) {
+	restoreWhileSteppingDown := func(position uint64) *testEnv {
+		env := newDatabase(t, "ab", "")
+		env.DoAtIndex(1<<40, env.RestoreCommand("w1"))
+		env.sessionNumbers["db/a"] = 1
+		env.sessionNumbers["db/b"] = 1
+		steppingDown := replicaReport(position, 0, 0)
+		steppingDown.Ready = false
+		env.expectAcquire("db/a", steppingDown, "does not report that it is ready")
+		return env
+	}
+	env := restoreWhileSteppingDown(10)
+	env.expectAcquire("db/b", replicaReport(10, 0, 0), "a is preferred")
+	env.expectAcquire("db/a", replicaReport(10, 0, 0), "holds")
+
+	// The primary of an outdated backup does not delay a member that has newer data.
+	restoreWhileSteppingDown(9).expectAcquire("db/b", replicaReport(10, 0, 0), "holds")
 }
 
 func TestPreferredSite(t *testing.T) {
