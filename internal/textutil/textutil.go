@@ -36,11 +36,11 @@ func IsOrAre(n int) string {
 }
 
 // FormatAge formats the time since an event, rounded to 100 ms below one minute and to a second
-// otherwise. An age of more than ten years means that the event never happened, and gives "an
-// unknown time".
+// otherwise. It returns "an unknown time" for an age of more than ten years, which means that the
+// event never happened, and for a negative age, which results from a clock jump.
 func FormatAge(d time.Duration) string {
 	switch {
-	case d > 10*365*24*time.Hour:
+	case d > 10*365*24*time.Hour, d < -time.Second:
 		return "an unknown time"
 	case d < time.Minute:
 		return d.Round(100 * time.Millisecond).String()

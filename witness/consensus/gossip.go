@@ -147,10 +147,12 @@ type gossipLog struct {
 var errGossip = errors.New("a message on the gossip port was rejected")
 
 // These patterns match the lines that memberlist also logs for a legitimate witness, when one side
-// is slow or has gone. The first matches the start of a line, and the second the end of an error.
+// is slow or has gone. A witness that takes over the address of a removed witness also receives the
+// pings for that witness. The first pattern matches the start of a line, and the second the end.
 var (
 	gossipOverloadPattern = regexp.MustCompile(
-		`^[^\[]*\[(DEBUG\]|\w+\] memberlist: (handler queue full|Failed to (send|forward|push) ))`,
+		`^[^\[]*\[(DEBUG\]|\w+\] memberlist: (handler queue full|Got ping for unexpected node |` +
+			`Failed to (send|forward|push) ))`,
 	)
 	gossipDisconnectPattern = regexp.MustCompile(`: (i/o timeout|(unexpected )?EOF|connection reset by ` +
 		`peer|connection timed out|broken pipe|use of closed network connection) from=\S+\s*$`)

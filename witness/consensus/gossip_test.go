@@ -51,6 +51,7 @@ func TestSlowGossipIsNotReportedAsRejected(t *testing.T) {
 		"[ERR] memberlist: failed to receive and remove the stream label header: EOF":      false,
 		"[ERR] memberlist: Failed to push local state: write: broken pipe":                 false,
 		"[ERR] memberlist: Failed to send ack: sendto: no buffer space available":          false,
+		"[WARN] memberlist: Got ping for unexpected node 'w2'":                             false,
 		"[ERR] memberlist: failed to receive: no installed keys could decrypt the message": true,
 		"[ERR] memberlist: Decrypt packet failed: unsupported encryption version 7":        true,
 		`[ERR] memberlist: discarding packet with unacceptable label "[DEBUG]: EOF":`:      true,

@@ -30,6 +30,8 @@ func TestRenderAfterRoundTrip(t *testing.T) {
 		"about 1m30s":        New("witness.age", "age_seconds", 90*time.Second, "estimated", true),
 		"add version 18446744073709551615 of the encryption key for secrets": New("command.data-key",
 			"key", uint64(math.MaxUint64)),
+		"alert 7 (site-down/north) resolved after an unknown time": New("alert.closed",
+			"alert", 7, "root", "site-down/north", "change", "resolved", "open_seconds", -26*time.Hour),
 		"is scheduled for 2026-03-01 11:00 UTC": New("drill.scheduled", "start_at", start),
 		`from.newer-version {"host":"db1"}`:     New("from.newer-version", "host", "db1"),
 		`host.returned {}`:                      New("host.returned"),
