@@ -76,6 +76,6 @@ func (s *Server) withListenPort(ctx context.Context, addr netip.Addr) (netip.Add
 	case <-s.ready:
 		return netip.AddrPortFrom(addr, s.addrs[0].Port()), nil
 	case <-ctx.Done():
-		return netip.AddrPort{}, errors.New("the DNS server has not started")
+		return netip.AddrPort{}, errors.New("the witness's DNS server has not started yet")
 	}
 }

@@ -144,7 +144,8 @@ func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePoli
 		}
 		if *value == PolicyFixed && len(policy.Fallback) == 0 {
 			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s: fixed` requires a fallback address, but none is "+
-				"set. This setting is ignored for the DNS name of the %s", b.view.Name, field, role))
+				"set. Until you set one, the DNS name of the %s uses the default value instead",
+				b.view.Name, field, role))
 			*value = ""
 		}
 	}

@@ -130,7 +130,8 @@ func (z *zoneIndex) compileBase(old *zoneIndex) error {
 		errs = append(errs, z.addSet(rs))
 	}
 	if z.nodes[z.apex].findSet(dns.TypeSOA).broken {
-		return fmt.Errorf("zone %s is not served: %w", z.apex, errors.Join(errs...))
+		return fmt.Errorf("zone %s is not served, because it has no valid SOA record.\n%w",
+			z.apex, errors.Join(errs...))
 	}
 	for i := range z.spec.Records {
 		errs = append(errs, z.addSet(&z.spec.Records[i]))

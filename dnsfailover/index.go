@@ -249,7 +249,7 @@ func (z *zoneIndex) addSet(rs *RRset) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("zone %s: the record %s %s is invalid. Queries for it return SERVFAIL. Cause: %w",
+		return fmt.Errorf("zone %s: the record %s %s is invalid. Queries for this record return SERVFAIL. Cause: %w",
 			z.apex, name, typeName(rs.Type), err)
 	}
 	return nil

@@ -142,7 +142,7 @@ func reportDestination(c *net.UDPConn) error {
 	err6 := ipv6.NewPacketConn(c).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
 	if err4 != nil && err6 != nil { // A socket of one address family rejects the other family's option.
 		return fmt.Errorf("this operating system cannot serve DNS on a wildcard address such as 0.0.0.0. "+
-			"Listen on a specific IP address instead. Cause: %w", errors.Join(err4, err6))
+			"Listen on a specific IP address instead. Cause: %w (IPv4), %w (IPv6)", err4, err6)
 	}
 	return nil
 }

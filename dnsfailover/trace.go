@@ -89,10 +89,11 @@ func (ix *index) traceQuery(name, typ string, age time.Duration, client netip.Ad
 		Authority: formatLines(a.authority),
 	}
 	if a.ede != nil {
-		t.ExtendedError = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
+		t.ExtendedError = fmt.Sprintf("extended DNS error %d (%s): %s",
+			a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
 	if a.dropOverUDP {
-		t.ExtendedError += " (over UDP, this query gets no response)"
+		t.ExtendedError += ". The witness sends this response over TCP, and does not respond over UDP"
 	}
 	t.Steps = append(t.Steps, ix.traceName(q.Name, qtype))
 	for _, rr := range a.answer {

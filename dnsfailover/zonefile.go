@@ -75,15 +75,18 @@ func writeSet(out *bufio.Writer, owner string, s *recordSet, rs *RRset) {
 			rrs = s.fallback
 		}
 		whenEmpty, whenStale := cmp.Or(rs.WhenEmpty, PolicyNoData), cmp.Or(rs.WhenStale, PolicyServFail)
-		fmt.Fprintf(out, "; Quorate updates the following records automatically for %s (role %s, epoch %d).\n",
-			rs.Cluster, rs.Role, rs.Epoch)
+		source := fmt.Sprintf("cluster %s (role %s, epoch %d)", rs.Cluster, rs.Role, rs.Epoch)
+		if rs.Role == rolePool {
+			source = "pool " + rs.Cluster
+		}
+		fmt.Fprintf(out, "; Quorate updates the following records automatically for %s.\n", source)
 		// PolicyNoData replaces the configured policy while the name has addresses, so it does not
 		// show what happens when no host is available.
 		if whenEmpty != PolicyNoData {
 			fmt.Fprintf(out, ";   If no host is available, DNS queries get %s (when_empty: %s).\n",
 				describePolicy(whenEmpty), whenEmpty)
 		} else if len(rrs) == 0 {
-			fmt.Fprintln(out, ";   DNS queries for this record type currently get an empty answer.")
+			fmt.Fprintf(out, ";   DNS queries for type %s currently get an empty answer.\n", typeName(s.typ))
 		}
 		fmt.Fprintf(out, ";   If a witness has had no quorum for %s, its DNS clients get %s (when_stale: %s).\n",
 			s.maxStale, describePolicy(whenStale), whenStale)

@@ -43,8 +43,8 @@ func TestWriteZoneRoundTrip(t *testing.T) {
 	}
 	for _, line := range []string{
 		"; zone example.test. at log index 42, serial 42\n",
-		"; Quorate updates the following records automatically for pg (role primary, epoch 7).\n" +
-			";   DNS queries for this record type currently get an empty answer.\n" +
+		"; Quorate updates the following records automatically for cluster pg (role primary, epoch 7).\n" +
+			";   DNS queries for type A currently get an empty answer.\n" +
 			";   If a witness has had no quorum for 10s, its DNS clients get an error (when_stale: servfail).\n",
 		"; none.primary.pg.example.test. A has no values\n",
 	} {

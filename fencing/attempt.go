@@ -346,17 +346,20 @@ func (a *attempt) recordDeviceTime() {
 func (a *attempt) failureError(cause error) error {
 	if a.fencesStorage() {
 		return fmt.Errorf("%w (commands sent: %d, last state %q)",
-			cause, a.commandCount, clipText(a.lastReading.Raw, maxRaw))
+			cause, a.commandCount, clipText(a.lastReading.Raw, maxText))
 	}
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The device reports off, but no power-off command was accepted. The host could "+
-			"therefore start again", cause)
+		cause = fmt.Errorf("%w. The device reports off, but that is not enough, because no power-off command was "+
+			"accepted. The host may only be rebooting and could start again", cause)
 	}
 	state := string(a.lastReading.State)
-	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
-		state += fmt.Sprintf(", reported as %q", clipText(raw, maxRaw))
+	if a.lastReading.State == PowerTransition {
+		state = "not settled"
 	}
-	return fmt.Errorf("%w (power commands sent: %d, last state %s)", cause, a.commandCount, state)
+	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
+		state += fmt.Sprintf(", reported as %q", clipText(raw, maxText))
+	}
+	return fmt.Errorf("%w (power commands sent: %d, last state: %s)", cause, a.commandCount, state)
 }
 
 // withCause prefixes err with the reason why ctx has ended. It returns err unchanged if ctx has not

@@ -14,7 +14,7 @@ import (
 // enough, because reported power states lag and flicker.
 const offReadings = 2
 
-var errLevelFailed = errors.New("canceled because another device of the same fencing level failed. " +
+var errLevelFailed = errors.New("the attempt was canceled because another device of the same fencing level failed. " +
 	"All devices of a level must succeed")
 
 // Off powers the host off and confirms it by reading the state back. It tries the fencing levels in
@@ -111,8 +111,8 @@ type operation struct {
 
 	histories []History // histories belongs to the devices that were not tried yet.
 
-	unreachable   bool // unreachable is true if a device did not respond or stopped responding.
-	misconfigured bool // misconfigured is true if a device failed with ErrPermanent.
+	unreachable   string // unreachable names the last device that did not respond or stopped responding.
+	misconfigured bool   // misconfigured is true if a device failed with ErrPermanent.
 	// passiveFailures counts the failureReasons that come from a PassiveDevice.
 	passiveFailures int
 	// storageFailures counts the failureReasons that come from a StorageDevice.
@@ -176,7 +176,7 @@ func (op *operation) classifyFailure(r *deviceRun) {
 	case errors.Is(r.err, ErrPermanent):
 		op.misconfigured = true
 	case r.unresponsive:
-		op.unreachable = true
+		op.unreachable = r.evidence.Device
 	}
 }
 
@@ -189,8 +189,8 @@ func (op *operation) hasOnlyStorageFailures() bool {
 // device is normal during a site failure, so it is no reason to change the configuration.
 func (op *operation) operatorAdvice() string {
 	advice := ""
-	if op.unreachable {
-		advice += " A fence device is unreachable, so its site may be down or cut off from the network."
+	if op.unreachable != "" {
+		advice += " Device " + op.unreachable + " is unreachable, so its site may be down or cut off from the network."
 	}
 	if op.misconfigured {
 		advice += " Correct the device settings or the privileges of the device's user, then fence again."
@@ -235,8 +235,8 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			kind = EvidenceStorage
 		default:
 			op.failureReasons = append(op.failureReasons,
-				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing. "+
-					"The driver did not specify what is off, such as the host itself or its power outlet",
+				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing because "+
+					"of an internal error in Quorate. The driver did not specify what is off. Please report this bug",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}
@@ -264,7 +264,7 @@ func describeConfirmation(runs []*deviceRun) string {
 		return fmt.Sprintf("%d times in a row", offReadings)
 	}
 	if watched {
-		return fmt.Sprintf("for %v in total, counting time before and after the command", linger)
+		return fmt.Sprintf("for the required %v, including time before the fence command was sent", linger)
 	}
 	return fmt.Sprintf("for %v after the command", linger)
 }
@@ -302,7 +302,7 @@ func (op *operation) buildResult(outcome Outcome, kind EvidenceKind, level int, 
 // describeFailures returns the reasons why the devices confirmed nothing, as text for the operator.
 func (op *operation) describeFailures() string {
 	if len(op.failureReasons) == 0 {
-		return "The operation ended before Quorate tried any fence device"
+		return "The operation timed out or was canceled before Quorate tried any fence device"
 	}
 	return strings.Join(op.failureReasons, ". ")
 }

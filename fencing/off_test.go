@@ -148,14 +148,14 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			50 * ms,
 			1,
-			"did not specify what is off",
+			"does not count as fencing because of an internal error",
 		},
 		"transition for ever": {
 			&scriptedDevice{state: constantState(fencing.PowerTransition)},
 			fencing.Unknown,
 			20 * time.Second,
 			4,
-			"transition",
+			"not settled",
 		},
 	}
 	for name, c := range cases {

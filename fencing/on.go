@@ -43,7 +43,7 @@ func On(ctx context.Context, host Host, t Timing) Result {
 			host.Name, op.describeFailures()))
 	default:
 		return op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
-			"%s may still be off. %s. Check these devices, then power the host on again.",
+			"%s may still be off. %s. Check each failed device, then power the host on again.",
 			host.Name, op.describeFailures()))
 	}
 }

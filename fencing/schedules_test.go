@@ -302,7 +302,7 @@ func checkOffResult(
 			fail("false success: off is confirmed as %s, and it is on: %s%s",
 				res.Evidence.Kind, res.Reason, s.describeRun(res))
 		}
-		if strings.Contains(res.Reason, "after the command") && !strings.Contains(res.Reason, "before and after") {
+		if strings.Contains(res.Reason, "after the command") {
 			sum.Lasting++
 		}
 		if res.Evidence.Kind != fencing.EvidenceObservedOff && res.Evidence.Kind != fencing.EvidenceFeedsOff {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -54,7 +53,7 @@ func (r Root) WaitForButton(
 ) (power bool, err error) {
 	f, err := os.Open(r.path("dev/input", button))
 	if err != nil {
-		return false, fmt.Errorf("cannot open the input device of the button: %w", err)
+		return false, err
 	}
 	defer f.Close()
 	// A read deadline in the past interrupts the blocked read when ctx ends.

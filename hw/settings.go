@@ -9,7 +9,7 @@ import (
 type Settings struct {
 	Configured map[string]string `json:"settings" doc:"settings that an operator configured, as a map from setting name to value. If a setting has several values, they are separated by commas"`
 	Discovered map[string]string `json:"found" doc:"values obtained automatically, such as by DHCP, for settings that are not configured"`
-	Trial      *Trial            `json:"trial,omitempty" doc:"most recent settings change since boot"`
+	Trial      *Trial            `json:"trial,omitempty" doc:"most recent settings change since boot, and its status. A change is on trial until it is confirmed or rolled back"`
 }
 
 // Trial is a settings change that is rolled back unless it is confirmed in time.
@@ -19,7 +19,7 @@ type Trial struct {
 	Change  string  `json:"change" doc:"changed appliance settings with their new and old values, as text"`
 	By      string  `json:"by"`
 	Risky   bool    `json:"risky" doc:"true if the change can disconnect the witness from the network"`
-	Address string  `json:"address,omitempty" doc:"new address of the witness, if the address changes"`
+	Address string  `json:"address,omitempty" doc:"new address of the witness, if this settings change includes one"`
 	Timeout float64 `json:"limit" doc:"seconds after which the change is rolled back unless it is confirmed"`
 	Reason  string  `json:"reason,omitempty" doc:"why the change is not confirmed yet, or why it was rolled back"`
 }

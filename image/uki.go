@@ -46,7 +46,8 @@ func UKI(stub []byte, sections []Section) ([]byte, error) {
 		memoryEnd = max(memoryEnd, s.VirtualAddress+s.VirtualSize)
 	}
 	if tableEnd+len(sections)*sectionHeaderSize > int(opt.SizeOfHeaders) {
-		return nil, fmt.Errorf("image: the header of the boot stub has no space for %d more sections", len(sections))
+		return nil, fmt.Errorf("image: the header of the boot stub has no space for %d more sections. Use another "+
+			"version of the EFI boot stub", len(sections))
 	}
 	out := padToMultiple(bytes.Clone(stub[:fileEnd]), opt.FileAlignment)
 	memoryEnd = alignUp(memoryEnd, opt.SectionAlignment)

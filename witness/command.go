@@ -108,7 +108,7 @@ func decodeEnvelope(raw []byte) (entry.Command, entry.Stamp, error) {
 	}
 	c, err := handler.Decode(env.Cmd)
 	if err != nil {
-		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of kind %s: %w", env.Kind, err)
+		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of kind %q: %w", env.Kind, err)
 	}
 	var s entry.Stamp
 	if env.Stamp != nil {
@@ -162,7 +162,7 @@ func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 	}
 	handler, known := commands[in.Kind]
 	if !known {
-		return fmt.Errorf("a Raft log entry has the unknown kind %q. A newer version of Quorate wrote the entry. "+
+		return fmt.Errorf("the command inside it has the unknown kind %q. A newer version of Quorate wrote the entry. "+
 			"Upgrade this witness", in.Kind)
 	}
 	cmd, err := handler.Decode(in.Cmd)
@@ -170,7 +170,7 @@ func (c *AttributedCommand) UnmarshalJSON(raw []byte) error {
 		return err
 	}
 	if _, ok := cmd.(entry.Attributable); !ok {
-		return fmt.Errorf("internal error: a command of kind %q cannot have an author. Report this as a bug", in.Kind)
+		return fmt.Errorf("internal error: it contains the unexpected command %q. Report this as a bug", in.Kind)
 	}
 	c.Attribution = in.Who
 	c.Cmd = cmd

@@ -163,7 +163,8 @@ func (tx *applier) setConfig(cfg *Config) {
 func (tx *applier) applyReseal(cmd secret.Reseal) {
 	if cmd.BaseVersion != tx.State.ConfigVersion {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted, "+
-			"because the configuration changed at the same time. The configuration is now at version %d",
+			"because the configuration changed at the same time. The configuration is now at version %d. "+
+			"The Raft leader retries automatically",
 			tx.State.ConfigVersion)
 		return
 	}
@@ -183,12 +184,13 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		settings, ok := settingsByScope[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the device secrets were not re-encrypted. The new value of the setting `%s` of device %s is not "+
-					"encrypted with the latest encryption key (data key)", item.Setting, item.Device)
+				"the device secrets were not re-encrypted. The encryption key may have changed while `%s` of device "+
+					"%s was being processed. The Raft leader retries automatically", item.Setting, item.Device)
 			return
 		}
 		if _, has := settings[item.Setting]; !has {
-			tx.Err = entry.Errorf(entry.CodeInvalid, "device %s has no setting %s", item.Device, item.Setting)
+			tx.Err = entry.Errorf(entry.CodeInvalid, "the device secrets were not re-encrypted, because of an "+
+				"internal error. Device %s has no setting `%s`. Report this as a bug", item.Device, item.Setting)
 			return
 		}
 		settings[item.Setting] = item.Value

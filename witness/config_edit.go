@@ -242,7 +242,8 @@ func (s *State) earlierParts(part *ConfigPart) (edits []ConfigEdit, err *entry.E
 	switch {
 	case !textutil.IsValidName(part.ID) || part.Number < 0:
 		return nil, entry.Errorf(entry.CodeInvalid,
-			"the configuration was not applied, because its upload has an invalid ID or part number")
+			"the configuration was not applied, because of an internal error. Its upload has an invalid ID or part "+
+				"number. Report this as a bug")
 	case part.Number >= maxParts:
 		return nil, entry.Errorf(entry.CodeInvalid,
 			"the configuration change is too large (more than %d upload parts). Apply fewer files at a time",
@@ -307,8 +308,8 @@ func (tx *applier) applyEditedConfig(c Configure) {
 	c.Config, fits = c.Config.applyEdits(tx.State.Config, upload.Edits)
 	if !fits || part.Number != len(edits) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the configuration was not applied. The uploaded change is incomplete or does not match version %d of "+
-				"the stored configuration. Apply it again",
+			"the configuration was not applied. The uploaded change is incomplete or was not prepared from "+
+				"configuration version %d. Apply it again",
 			part.BaseVersion)
 		return
 	}

@@ -157,8 +157,8 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			for j, role := range list.roles {
 				if !(access.Grant{Role: role}).Allows(list.p) {
 					v.Add(fmt.Sprintf("%s.%s[%d]", path, list.name, j),
-						"role %q cannot be listed here, because it lacks the permission for this action. Use one of "+
-							"%s", role,
+						"role %q cannot be listed in `%s`, because it lacks the required permission. Use one of %s",
+						role, list.name,
 						strings.Join(access.RolesWithPermission(list.p), ", "))
 				}
 			}

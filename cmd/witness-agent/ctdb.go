@@ -18,9 +18,11 @@ func ctdbLockCommand() *cobra.Command {
 		Long: `CTDB runs this command if ctdb.conf contains "cluster lock = !/usr/sbin/witness-agent ctdb-lock".
 The node must also run "witness-agent run" with a lease that has a ctdb section.
 
-The command prints one character: 0 if it has taken the lock, 1 if the lock is not available, or 3 after an error.
-Only CTDB's recovery daemon can get the lock. The command reports the loss of the lock by exiting before the lease
-expires, even if the agent hangs.
+CTDB reads the result from standard output, not from the exit code. The output is 0 if the command has taken the
+lock, 1 if the lock is not available, or 3 after an error. Only CTDB's recovery daemon can get the lock.
+
+The command keeps running while it holds the lock. If the lease is not renewed, the command exits before the
+lease expires, even if the agent hangs. CTDB then knows that the lock is lost.
 
 Exit codes:
   0  the lock was not available, was released or was lost
@@ -41,7 +43,7 @@ func ctdbEventCommand() *cobra.Command {
 		Long: `CTDB runs this command through the event script 10.quorate.script. Only these events are handled:
 
   takeip     wait until no other node has the address and the agent has added it
-  releaseip  stop renewing the address
+  releaseip  tell the agent to stop keeping the address on this node
   monitor    fail if the agent is not running
 
 Exit codes:

@@ -84,8 +84,8 @@ func logFencePeerResult(code drbd.ExitCode, reason string) {
 func fencePeer(ctx context.Context, handler drbd.Handler, path, name string) (drbd.ExitCode, string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return drbd.ExitRefused, "DRBD is not allowed to write on this node. " +
-			"The agent's configuration cannot be read: " + err.Error()
+		return drbd.ExitRefused, "DRBD is not allowed to write on this node, because the agent's configuration " +
+			"cannot be read: " + err.Error()
 	}
 	// Errors in the configuration matter only for the agent's next start. They must not keep I/O
 	// frozen.

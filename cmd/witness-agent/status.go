@@ -51,8 +51,8 @@ Exit codes:
 			if dir == "" {
 				raw, err := os.ReadFile(path)
 				if err != nil && (c.Flags().Changed("config") || !errors.Is(err, os.ErrNotExist)) {
-					return fmt.Errorf("cannot read the agent's configuration. "+
-						"To check the lease without that file, use --state-dir. Cause: %w", err)
+					return fmt.Errorf("cannot read the agent's configuration file. To run this command without the "+
+						"file, pass the agent's state directory with --state-dir. Cause: %w", err)
 				}
 				// Errors in the configuration matter only for the agent's next start.
 				config, _ := agent.ParseConfig(raw)

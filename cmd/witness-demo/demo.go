@@ -131,7 +131,7 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 // awaitBrowserAndDrill runs the drill while it waits for the user to open the web UI. The drill
 // must end before the site fails, because the witnesses abort a drill when a real failure occurs.
 func (d *demo) awaitBrowserAndDrill(ctx context.Context) {
-	d.printLine("Open the web UI to watch a switchover drill of accounts, and then the failover. "+
+	d.printLine("Open the web UI to watch a switchover drill of the cluster `accounts`, followed by a site failure. "+
 		"The demo waits up to %s for you to open the UI.", d.opts.BrowserWait)
 	var browser sync.WaitGroup
 	defer browser.Wait()
@@ -159,7 +159,7 @@ func (d *demo) submitRequest(ctx context.Context, path string, payload any) erro
 	err := d.waitUntil(ctx, 30*time.Second, "the request finishes", func(ctx context.Context) error {
 		err := d.api.do(ctx, "GET", fmt.Sprintf("/v1/requests/%d?consistent=true", body.Request.ID), nil, &body)
 		if err == nil && body.Request.IsOpen() {
-			return fmt.Errorf("the status of the request is %s", body.Request.Status)
+			return fmt.Errorf("the request has not finished (status: %s)", body.Request.Status)
 		}
 		return err
 	})
@@ -187,6 +187,9 @@ func (d *demo) getCluster(ctx context.Context, name string) (*adminapi.ClusterVi
 	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/"+name+"?consistent=true", nil, &doc)
 }
 
+// errTimedOut starts the error of a wait that has reached its time limit.
+var errTimedOut = errors.New("timed out")
+
 // waitUntil calls check until it returns nil. After the time limit, it returns an error with the
 // description what and the last cause.
 func (d *demo) waitUntil(
@@ -205,7 +208,11 @@ func (d *demo) waitUntil(
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("timed out after %s while waiting until %s. Last error: %w", limit, what, cause)
+			if errors.Is(cause, errTimedOut) { // A nested wait has already described the timeout.
+				return cause
+			}
+			return fmt.Errorf("%w after %s while waiting until %s. The last check found these problems:\n%w",
+				errTimedOut, limit, what, cause)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}

@@ -60,7 +60,7 @@ func (d *demo) failSite(ctx context.Context) error {
 			recorded = fmt.Sprintf("it used another method (%s)", after.LastRelease.Evidence)
 		}
 		return fmt.Errorf("the demo FAILED. The failover should have relied on synchronous replication to prevent "+
-			"split-brain, but %s", recorded)
+			"split-brain, but %s. Please report this, unless you caused or undid a failure yourself", recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err

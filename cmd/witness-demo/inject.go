@@ -136,8 +136,10 @@ func (d *demo) applyFailureAction(ctx context.Context, g *errgroup.Group, action
 			return w.Name + " is running again.", nil
 		}
 	}
-	return "", fmt.Errorf("cannot %s %s. Use `kill`, `freeze` or `thaw` for a host (such as db1), "+
-		"`cut` or `restore` for a site (site1 to site3), and `lose` or `return` for a witness (w1 to w3). "+
+	return "", fmt.Errorf("cannot %s %s. The available actions depend on the target:\n"+
+		"  a host (such as db1): kill, freeze, thaw\n"+
+		"  a site (site1 to site3): cut, restore\n"+
+		"  a witness (w1 to w3): lose, return\n"+
 		"If a site is cut off, restore it before you do anything else to that site or its witness",
 		action, name)
 }

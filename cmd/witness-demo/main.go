@@ -59,7 +59,7 @@ It also prints the address of the web UI. If you open the web UI, the demo keeps
 		},
 	}
 	cmd.Flags().BoolVar(&stay, "stay", false,
-		"skip the site failure, keep everything running, and print commands to try")
+		"keep everything running and print commands to try, instead of simulating a site failure")
 	cmd.Flags().DurationVar(&wait, "wait", 0,
 		"how long to wait for you to open the web UI (default: 15s on a terminal, otherwise 0)")
 	cmd.Flags().BoolVar(&holdPromotion, "hold-promotion", false,

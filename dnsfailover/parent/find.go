@@ -45,7 +45,7 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 			}
 		}
 		if len(out) == countBefore {
-			return nil, fmt.Errorf("name server %s of the parent zone has no address", name)
+			return nil, fmt.Errorf("the resolvers returned no address for the name server %s", name)
 		}
 	}
 	if len(out) > maxServers {

@@ -134,7 +134,7 @@ func (a *Client) checkAllServers(
 	if len(servers) == 0 {
 		var err error
 		if targets, err = a.findParentServers(ctx, zone); err != nil {
-			return Response{}, fmt.Errorf("cannot find the parent name servers of %s: %w", zone, err)
+			return Response{}, fmt.Errorf("cannot query the parent name servers of %s: %w", zone, err)
 		}
 	}
 	var wg panics.Group

@@ -127,7 +127,7 @@ n2.example.net. 60 IN AAAA 2001:db8::2
 			fakeNetwork{},
 			nil,
 			0,
-			"cannot find the parent name servers of db.dept.example.org.: resolver ",
+			"cannot query the parent name servers of db.dept.example.org.: resolver ",
 		},
 		"thousands of servers": {fakeNetwork{resolver: "; referral\n" + many}, nil, 0, "has 65 name servers"},
 		"no zone above":        {fakeNetwork{resolver: "; empty"}, nil, 0, "no NS records for any parent domain"},

@@ -142,7 +142,8 @@ func (p *cloudflare) ReplaceRecords(ctx context.Context, zone string, old, next 
 	for _, r := range old {
 		known, ok := getProviderData(r).(cloudflareRecord)
 		if !ok {
-			return p.errorf("cannot replace record %s because its Cloudflare record ID is unknown", r.RR().Name)
+			return p.errorf("cannot replace record %s because its Cloudflare record ID is unknown. This is an "+
+				"internal error. Please report it", r.RR().Name)
 		}
 		if known.Proxied && !p.proxied {
 			return p.errorf("%s is proxied by Cloudflare, but `proxied` is false in Quorate. The record was not "+

@@ -114,7 +114,7 @@ on)`, 1), "|| echo on", "|| echo off", 1,
 		},
 		"reports success and does nothing": {
 			script: strings.Replace(workingAgent, `echo $action >"$dir/state$plug"`, `echo Success: Powered OFF`, 1),
-			config: shortTimeoutConfig, outcome: fencing.Unknown, reason: "last state on",
+			config: shortTimeoutConfig, outcome: fencing.Unknown, reason: "last state: on",
 		},
 		"not reached": {
 			script:  `echo "Unable to connect/login to fencing device"; exit 1`,
@@ -146,7 +146,7 @@ on)`, 1), "|| echo on", "|| echo off", 1,
 		},
 		"hangs in off": {
 			script: strings.Replace(workingAgent, "off | on)", "off) sleep 600 ;;\non)", 1),
-			config: shortTimeoutConfig, outcome: fencing.Unknown, reason: "last state on",
+			config: shortTimeoutConfig, outcome: fencing.Unknown, reason: "last state: on",
 		},
 		"hangs after it has acted": {
 			script:  strings.Replace(workingAgent, `>"$dir/state$plug"; exit 0`, `>"$dir/state$plug"; sleep 600`, 1),

@@ -101,10 +101,10 @@ func New(c Config) (*Device, error) {
 	profile := lookupProfile(c.Agent)
 	problems := options.Errors{Driver: "agent"}
 	if !agentNamePattern().MatchString(c.Agent) {
-		problems.Add("agent: %q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
+		problems.Add("%q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
 	}
 	if profile.unsupportedReason != "" {
-		problems.Add("agent: %s is not supported because %s", c.Agent, profile.unsupportedReason)
+		problems.Add("%s is not supported because %s", c.Agent, profile.unsupportedReason)
 	}
 	if len(c.Plugs) > fencing.MaxParts {
 		problems.Add("plug: %d plugs are listed, but the limit is %d. "+

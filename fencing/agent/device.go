@@ -217,7 +217,8 @@ func (d *Device) distrustUnlistedPlugs(ctx context.Context, parts []fencing.Part
 	for i, part := range parts {
 		if isOff(part) && (part.Name == "" || !listed[part.Name]) {
 			parts[i].State = fencing.PowerUnknown
-			parts[i].Raw += fmt.Sprintf(", but %s does not list plug %q. Check the settings `plug` and `agent`",
+			parts[i].Raw += fmt.Sprintf(", but %s does not list plug %q. The plug may not exist. Check the settings "+
+				"`plug` and `agent`",
 				d.config.Agent, part.Name)
 		}
 	}
@@ -301,8 +302,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if reading.State == fencing.PowerUnknown {
 		ready.Errors = append(ready.Errors,
-			"the power state is unknown. Expected exit code 0 (on) or 2 (off) with matching output. The fence agent "+
-				"returned: "+reading.Raw)
+			"the power state is unknown. A fence agent must exit with 0 for on or 2 for off, and any output must "+
+				"match that state. The fence agent returned: "+reading.Raw)
 	}
 	// The profile rates the risk that this agent reports a power-off that did not happen. A medium
 	// risk can be avoided with the right settings. The other ratings are low, high and unassessed.

@@ -31,7 +31,7 @@ var reservedOptions = map[string]string{
 	"nodename":      reasonSetByQuorate,
 	"plug":          "Use the setting `plug` instead",
 	"port":          "Use the setting `plug` instead",
-	"port_as_ip":    "Use the setting `option.ip` instead",
+	"port_as_ip":    "Remove it, and put the device's address in the setting `option.ip`",
 	"delay":         "The option would delay a power-off that the witnesses have already decided on",
 	"debug":         "The debug file would contain the password",
 	"debug_file":    "The debug file would contain the password",

@@ -47,17 +47,20 @@ var (
 	outletProfile = agentProfile{evidence: fencing.EvidenceFeedsOff, risk: riskLow}
 	snmpProfile   = agentProfile{
 		evidence: fencing.EvidenceFeedsOff, risk: riskMedium, parallel: true, needsListCheck: true,
-		riskReason: "Quorate runs this agent once per plug, because the agent switches only the first plug in a list",
+		riskReason: "This fence agent switches only the first plug in a list. Quorate works around that by running " +
+			"it once per plug",
 	}
 	bladeProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,
 		riskReason: "This agent treats every response other than \"on\" as \"off\". " +
-			"It reports even a nonexistent blade as off, so Quorate also checks that the enclosure lists the blade",
+			"It reports even a nonexistent blade as off. Quorate detects that case by checking that the enclosure " +
+			"lists the blade",
 	}
 	machineProfile = agentProfile{evidence: fencing.EvidenceObservedOff, risk: riskLow}
 	ipmiProfile    = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, restrictedOptions: []string{"method"},
-		riskReason: "This agent cannot verify a power cycle, so Quorate does not allow its option method=cycle",
+		riskReason: "This agent cannot verify a power cycle, so Quorate does not allow its option method=cycle. No " +
+			"action is needed",
 	}
 	cloudProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium,
@@ -124,8 +127,8 @@ var knownAgents = map[string]agentProfile{
 	"fence_aliyun":         cloudProfile,
 	"fence_virsh": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,
-		riskReason: "This agent can report a running guest as off. This happens if the guest has migrated to another " +
-			"host, or if the agent does not recognize the response. Use the libvirt driver instead",
+		riskReason: "This fence agent can report a running guest as off. This happens if the guest has migrated to " +
+			"another host, or if the agent does not recognize the response. Use the libvirt driver instead",
 	},
 	"fence_dummy": {
 		evidence: fencing.EvidenceObservedOff, risk: riskHigh,

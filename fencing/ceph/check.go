@@ -24,7 +24,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	r := fencing.Readiness{Reading: d.readState(ctx, m)}
 	if r.Reading.State == fencing.PowerTransition {
-		r.AddWarning("the host is only partly fenced: %s", r.Reading.Raw)
+		r.AddWarning("Ceph's blocklist already affects this host, but the host does not count as fenced. Review the "+
+			"entries with `ceph osd blocklist ls`. Details: %s", r.Reading.Raw)
 	}
 	peers, err := d.listSessions(ctx)
 	errs := []error{err, d.checkCoverage(peers), d.checkHarmless(ctx, peers)}
@@ -60,7 +61,7 @@ func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 		if !slices.ContainsFunc(peers, func(p peer) bool { return p.user == client }) {
 			r.Unverified = append(r.Unverified, fmt.Sprintf("the setting `addresses` was not verified, because the "+
 				"cephx user %s is not connected to Ceph. "+
-				"Repeat the validation while the host uses its storage", client))
+				"Repeat this check while the host uses its storage", client))
 		}
 	}
 	var others []string
@@ -73,7 +74,7 @@ func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 	if len(others) > 0 {
 		slices.Sort(others)
 		r.AddWarning("fencing this host would also block other Ceph clients (%s). Check that "+
-			"`addresses` lists only this host's addresses, and that `clients` lists all of its cephx users",
+			"`addresses` lists only this host's addresses. If those clients belong to this host, add them to `clients`",
 			strings.Join(slices.Compact(others), ", "))
 	}
 }
@@ -90,8 +91,8 @@ func (d *Device) probeDaemons(ctx context.Context, m *osdMap, r *fencing.Readine
 		func() error {
 			err := d.probeManager(ctx, m, pools)
 			if err != nil && !m.hasDownOSD() && !isPermanent(err) {
-				r.AddWarning("if an OSD goes down, Quorate will be unable to confirm fencing. "+
-					"Cause: %s", summarizeError(err))
+				r.AddWarning("if an OSD goes down, Quorate will be unable to confirm fencing. Quorate then needs the "+
+					"state of the placement groups from a Ceph manager. Cause: %s", summarizeError(err))
 				return nil
 			}
 			return err

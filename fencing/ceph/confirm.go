@@ -191,7 +191,7 @@ func (d *Device) confirmPeering(ctx context.Context, m *osdMap, pools map[int]bo
 		hasPeered := slices.Contains(states, "active") || slices.Contains(states, "peered")
 		usesDownOSD := slices.ContainsFunc(group.Acting, func(id int) bool { return !isUp[id] })
 		if !hasPeered || usesDownOSD || slices.Contains(states, "stale") {
-			return fmt.Errorf("a down OSD may still be running and serving placement group %s "+
+			return fmt.Errorf("an OSD marked down may still accept writes to PG %s "+
 				"(%s)", group.PGID, group.State)
 		}
 	}

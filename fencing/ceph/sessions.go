@@ -52,7 +52,8 @@ func (d *Device) checkCoverage(peers []peer) error {
 	for _, p := range peers {
 		if slices.Contains(d.clients, p.user) && !d.isHostAddress(p.address) {
 			return newPermanentError("%s is connected from %s, and fencing would not block that address. "+
-				"Add the address to `addresses`, or give each host its own cephx user", p.user, parseIP(p.address))
+				"If the address belongs to this host, add it to `addresses`. Otherwise, give each host its own cephx "+
+				"user", p.user, parseIP(p.address))
 		}
 	}
 	return nil

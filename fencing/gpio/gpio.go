@@ -147,7 +147,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	sense := fencing.PartReading{Name: "sense", State: fencing.PowerOn, Raw: formatLevel(high)}
 	switch {
 	case driven:
-		sense.State, sense.Raw = fencing.PowerUnknown, "configured as an output"
+		sense.State, sense.Raw = fencing.PowerUnknown, "configured as an output, but must be an input"
 	case high == d.config.SenseOffLevel:
 		sense.State = fencing.PowerOff
 	}

@@ -168,15 +168,15 @@ func TestFaults(t *testing.T) {
 		},
 		"busy for ever": {set: func(m *fakeBMC) {
 			m.statusOverride = func() ([]byte, types.CompletionCode) { return nil, types.CodeNodeBusy }
-		}, outcome: fencing.Unknown, on: false, reason: "last state unknown"},
+		}, outcome: fencing.Unknown, on: false, reason: "last state: unknown"},
 		"short answers": {set: func(m *fakeBMC) {
 			m.statusOverride = func() ([]byte, types.CompletionCode) { return []byte{0}, types.CodeOK }
-		}, outcome: fencing.Unknown, on: false, reason: "last state unknown"},
+		}, outcome: fencing.Unknown, on: false, reason: "last state: unknown"},
 		"lie": {
 			set:     func(m *fakeBMC) { m.ignoresCommands = true },
 			outcome: fencing.Unknown,
 			on:      true,
-			reason:  "last state on",
+			reason:  "last state: on",
 		},
 		"no power control": {
 			set:     func(m *fakeBMC) { m.controlCode = types.CodeInvalidCommand },
@@ -353,7 +353,7 @@ func TestForgedOff(t *testing.T) {
 			t.Parallel()
 			m := startBMC(t, bmcOptions{})
 			m.update(func() { m.ignoresCommands, m.tamper = true, replaceResponses(encrypted, tamper) })
-			fencetest.ExpectOutcome(t, fencetest.ShortAttemptTiming, fencing.Unknown, "last state on",
+			fencetest.ExpectOutcome(t, fencetest.ShortAttemptTiming, fencing.Unknown, "last state: on",
 				openDevice(t, newConfig(m)))
 		})
 	}

@@ -58,7 +58,7 @@ func (d *Device) connect(ctx context.Context) error {
 			errs = append(errs, err)
 			break
 		}
-		errs = append(errs, fmt.Errorf("cipher suite %d was rejected: %w", suiteID, err))
+		errs = append(errs, fmt.Errorf("in an earlier attempt, cipher suite %d was rejected: %w", suiteID, err))
 	}
 	err := errors.Join(errs...)
 	if isSuiteRejected(errs[len(errs)-1]) {

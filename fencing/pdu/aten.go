@@ -23,7 +23,7 @@ var atenModels = []model{
 	},
 	{ // The source is ATEN-PE2-CFG (2018-01-23).
 		name:      "aten-pe2",
-		title:     "ATEN PE, newer firmware",
+		title:     "ATEN PE with newer firmware",
 		objectIDs: []string{"21317.1.3", "=21317"},
 		index:     []indexComponent{{"station", "1"}, {name: "outlet"}},
 		off:       command{"21317.1.3.2.3.2.3.3.1.1.{station}.{outlet}", 1},

@@ -28,7 +28,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	for _, part := range reading.Parts {
 		if part.State != fencing.PowerOn && part.State != fencing.PowerOff {
 			ready.AddWarning("%s reports the state %s. "+
-				"The outlet may be locked, faulty, or waiting for a delayed command", part.Name, part.Raw)
+				"Quorate cannot confirm a power-off in this state. Check the outlet on the PDU for a fault, a lock "+
+				"or a delayed command", part.Name, part.Raw)
 		}
 	}
 	ready.Reading.Identity += d.describeOutletLabels(ctx)

@@ -35,7 +35,7 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 	// outlet to count as off. Its OID is filled in below.
 	if c.OnlyIfOID != "" || c.OnlyIfValue != nil {
 		custom.auxColumns = []auxColumn{pendingColumn("", int64(requireValue("only_if_value", c.OnlyIfValue)))}
-		custom.auxColumns[0].description = "but only_if_oid does not match only_if_value"
+		custom.auxColumns[0].description = "but fails your `only_if_oid` check"
 	}
 	type setting struct {
 		key, value string
@@ -53,7 +53,8 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 	for _, field := range oids {
 		oid, ok := parseOID(field.value)
 		if !ok {
-			v.Add("%s: %q is not an OID below %s", field.key, field.value, strings.Trim(enterprisesPrefix, "."))
+			v.Add("%s: %q is not an OID in the vendor subtree %s",
+				field.key, field.value, strings.Trim(enterprisesPrefix, "."))
 			continue
 		}
 		relative := strings.TrimPrefix(oid, enterprisesPrefix)
@@ -71,7 +72,8 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 	}
 	if known, conflicts := custom.findConflictingModel(); conflicts {
 		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. Your on and off values or `status_oid` "+
-			"do not match that model. Use the built-in model instead of `model: custom`", known)
+			"look wrong for such a PDU. Use the built-in model instead of `model: custom` to get the correct values",
+			known)
 	}
 	return custom
 }

@@ -44,7 +44,7 @@ var ibmModels = []model{
 		},
 	},
 	{ // The source is IBMiPDU in fence_ipdu, which was written for the firmware OPDP_sIBM_v01.2_1.
-		name: "ibm-ipdu", title: "IBM iPDU, first firmware",
+		name: "ibm-ipdu", title: "IBM iPDU with early firmware",
 		objectIDs: []string{"2.6.223"}, index: outletIndex,
 		off: command{ibmLegacyStateOID, 0}, on: command{ibmLegacyStateOID, 1},
 		status: ibmLegacyStateOID, states: statusValues{off: 0, on: 1, transitional: []namedValue{{2, "cycling"}}},

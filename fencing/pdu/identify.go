@@ -108,9 +108,8 @@ func (d *Device) detectVariant(ctx context.Context, candidates []*model) (*model
 	case len(matching) == 1:
 		return matching[0], nil
 	default:
-		// The SNMP values come early because the evidence keeps only the start of this text.
-		return nil, d.wrapError(fmt.Errorf("%w: cannot tell which commands this %s PDU uses (it reports %s). "+
-			"No command was sent. Check the setting `model`, or use `model: custom`",
+		return nil, d.wrapError(fmt.Errorf("%w: cannot tell which commands this %s PDU uses. No command was sent. "+
+			"Check the setting `model`, or use `model: custom`. SNMP values for a bug report: %s",
 			fencing.ErrPermanent, d.variants[0].name, strings.Join(observed, ", ")))
 	}
 }

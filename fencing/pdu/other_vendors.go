@@ -191,7 +191,7 @@ var otherVendorModels = []model{
 	// upduRelayCondition. The sysObjectID is from a recording of a real device.
 	{
 		name:       "rnx-updu",
-		title:      "Riedo UPDU, Bachmann BlueNet; a relay may feed several outlets",
+		title:      "Riedo UPDU or Bachmann BlueNet; a relay may feed several outlets",
 		objectIDs:  []string{"55108.1"},
 		index:      []indexComponent{{name: "module"}, {name: "relay"}},
 		off:        command{"55108.1.4.1.1.3.{module}.{relay}", 0},

@@ -228,7 +228,7 @@ var usmStatsPrefix = []byte{0x06, 0x0a, 0x2b, 0x06, 0x01, 0x06, 0x03, 0x0f, 0x01
 // errStaleSession means that the PDU has restarted with another engine ID or has lost its engine
 // time. A new session discovers the current values.
 var errStaleSession = errors.New("the SNMP session is no longer valid, probably because the PDU has restarted. " +
-	"The next request opens a new session")
+	"Try again")
 
 // reportError returns the error that an SNMPv3 report in the last packet describes, or nil if there
 // is no such report. The error is errStaleSession if the PDU no longer accepts the engine ID or

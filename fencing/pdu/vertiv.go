@@ -26,7 +26,7 @@ var vertivModels = []model{
 	// and .55.
 	{
 		name:      "vertiv-geist",
-		title:     "Vertiv Geist upgradeable (IMD), Panduit with the same module",
+		title:     "Vertiv Geist upgradeable (IMD) or its Panduit equivalent",
 		objectIDs: []string{"21239.42.1", "21239.5.2"},
 		index:     outletIndex,
 		// A third-party source lists 1 as the off command and 0 as the off state. That command

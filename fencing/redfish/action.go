@@ -24,8 +24,8 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. "+
-				"The chassis in the setting `chassis` cannot be used instead: %w",
+			"the BMC does not support %s for this system. The fallback, switching the power of the configured "+
+				"`chassis`, is not possible either.\n%w",
 			resetType, chassisErr,
 		)
 	}
@@ -61,9 +61,8 @@ func (d *Device) validateResetAction(
 	case len(allowed) == 0 || slices.Contains(allowed, string(resetType)):
 		return target, nil
 	case resetType == gofishsystem.OnResetType:
-		return "", fmt.Errorf("%w: the host can only be powered on manually. "+
-			"The BMC does not support the reset type On (supported: "+
-			"%s)", fencing.ErrPermanent, strings.Join(allowed, ", "))
+		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s). The host can only be "+
+			"powered on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
 		return "", fmt.Errorf("%w (off). No power-off command was sent, because the BMC currently offers only "+
 			"power-on commands (%s)",
@@ -96,8 +95,8 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}
 	if len(systems) != 1 || systems[0] != strings.TrimSuffix(d.systemPath, "/") {
-		return "", fmt.Errorf("%w: chassis %s must contain only the system to fence, but contains %s. Quorate "+
-			"therefore does not switch its power. Use another fence device",
+		return "", fmt.Errorf("%w: chassis %s must contain only the system to fence, but contains %s. Use another "+
+			"fence device",
 			fencing.ErrPermanent, d.config.Chassis, cmp.Or(strings.Join(systems, ", "), "no system"))
 	}
 	return d.validateResetAction(d.config.Chassis, "Chassis.Reset", o.resetAction("#Chassis.Reset"), kind)

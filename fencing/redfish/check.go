@@ -89,12 +89,12 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 			uptimeFailures.setDeniedWhileOn(d.config, true)
 		}
 	}
-	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
-		"minutes. Quorate waits in case the BMC has just restarted and wrongly reports off. "
+	const problem = "fencing a host that is already off may take several minutes. A BMC can wrongly report off just " +
+		"after it restarts, so Quorate waits when the BMC's uptime cannot be read. "
 	switch {
 	case isForbidden(err):
-		ready.AddWarning(problem+"The BMC denied access (HTTP 403). Allow user %q to read the BMC's Manager "+
-			"resource", d.config.Username)
+		ready.AddWarning(problem+"The BMC denied access to its uptime (HTTP 403). Allow user %q to read the BMC's "+
+			"Manager resource", d.config.Username)
 	case err != nil:
 		ready.AddWarning(problem+"Cause: %s", strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
 	}

@@ -233,7 +233,7 @@ func (d *Device) postAction(command, uri, target string, payload any) (response,
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC rejected the command %s, and reading the HTTP ETag for a retry failed: "+
+			return r, fmt.Errorf("the BMC rejected the command %s, and Quorate could not retry it: "+
 				"%w", command, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))

@@ -153,11 +153,11 @@ func TestFaults(t *testing.T) {
 		},
 		"500": {
 			faults: faultList(simulated.ServerError),
-			want:   want{unknown, "On", "last state on"},
+			want:   want{unknown, "On", "last state: on"},
 		},
 		"lie": {
 			faults: faultList(simulated.IgnoreActions),
-			want:   want{unknown, "On", "last state on"},
+			want:   want{unknown, "On", "last state: on"},
 		},
 		"stuck": {
 			faults: faultList(simulated.StuckPoweringOff),
@@ -178,7 +178,7 @@ func TestFaults(t *testing.T) {
 		"paused for ever": {faults: faultList(simulated.StatePaused), want: want{unknown, "Off", "Paused"}},
 		"state null": {
 			faults: faultList(simulated.StateNull),
-			want:   want{unknown, "Off", "last state unknown"},
+			want:   want{unknown, "Off", "last state: unknown"},
 		},
 		"session lost": {
 			auth:   redfish.AuthSession,
@@ -197,7 +197,7 @@ func TestFaults(t *testing.T) {
 		},
 		"restarted a moment ago": {
 			faults: faultList(simulated.JustRestarted, simulated.IgnoreActions),
-			want:   want{unknown, "On", "but the BMC restarted"},
+			want:   want{unknown, "On", "because the BMC restarted"},
 		},
 		"starting": {
 			faults: faultList(simulated.ReportsStarting, simulated.IgnoreActions),
@@ -210,7 +210,7 @@ func TestFaults(t *testing.T) {
 		},
 		"202, and the task fails": {
 			faults: faultList(simulated.TaskFails),
-			want:   want{unknown, "On", "last state on"},
+			want:   want{unknown, "On", "last state: on"},
 		},
 		"503 to everything": {
 			faults: faultList(simulated.Unavailable),

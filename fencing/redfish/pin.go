@@ -73,11 +73,12 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 				"the wrong machine to be fenced",
 		}
 	case d.config.CertSHA256 == "" && d.config.SPKISHA256 == "":
-		return []string{fmt.Sprintf("%s. The machine reports no unique identifier. "+
-			"Set `cert_sha256` to %s so that a swapped cable cannot cause the wrong machine to be fenced",
+		return []string{fmt.Sprintf("%s. The machine reports no unique identifier, so pin its BMC's TLS certificate "+
+			"instead. Set `cert_sha256` to %s so that a swapped cable cannot cause the wrong machine to be fenced",
 			problem, d.transport.certFingerprint())}
 	case len(reasons) > 0:
-		return []string{problem + ". Remove that setting, because the pinned certificate already identifies the BMC"}
+		return []string{"the configured " + strings.Join(reasons, ". The configured ") +
+			". Remove that setting, because the pinned certificate already identifies the BMC"}
 	}
 	return nil // The BMC's certificate is pinned, and the machine offers no better identifier.
 }

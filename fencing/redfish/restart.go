@@ -63,13 +63,12 @@ func (d *Device) checkOffIsCredible(sys system) error {
 			if uptimeFailures.record(d.config).isPermanent() {
 				return nil
 			}
-			return fmt.Errorf("%s, but this may be wrong if the BMC has just restarted. The BMC's uptime cannot be "+
-				"read: %w", sys.power, d.uptimeErr)
+			return fmt.Errorf("%s, but unreliable while the BMC's uptime cannot be read: %w", sys.power, d.uptimeErr)
 		}
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.bmcStartedAt); since < bmcSettleTime {
-		return fmt.Errorf("%s, but the BMC restarted %v ago and may not know the real power state yet",
+		return fmt.Errorf("%s, but unreliable because the BMC restarted %v ago",
 			sys.power, since.Round(time.Second))
 	}
 	return nil

@@ -161,6 +161,6 @@ var protocols = map[string]protocol{
 		identityPath:   []string{"ethernet", "mac"},
 		source: "wiki.gude-systems.com: EPC HTTP Interface, " +
 			"HTTP JSON Sensor Data; labgrid's drivers gude8031, gude8225 and gude8316, tested by their authors",
-		experimentalNote: "Set the GUDE device to its Basic Compatible mode",
+		experimentalNote: "Make sure that the GUDE device is in Basic Compatible mode, which Quorate requires",
 	},
 }

@@ -90,7 +90,7 @@ func TestFaults(t *testing.T) {
 		"500":                        {fault: "500", outcome: fencing.Unknown, on: true, reason: ""},
 		"a login page":               {fault: "html", outcome: fencing.Unknown, on: true},
 		"empty":                      {fault: "empty", outcome: fencing.Unknown, on: true},
-		"lie":                        {fault: "lie", outcome: fencing.Unknown, on: true, reason: "last state on"},
+		"lie":                        {fault: "lie", outcome: fencing.Unknown, on: true, reason: "last state: on"},
 		"state null":                 {answer: "null", outcome: fencing.Unknown},
 		"state is an invalid string": {answer: `"of"`, outcome: fencing.Unknown},
 		"state a number":             {answer: "2", outcome: fencing.Unknown},
@@ -148,7 +148,7 @@ func TestOffContradictedByTelemetry(t *testing.T) {
 		not    []string // not lists the models that have no such field.
 	}{
 		"welded": {reason: "181"},
-		"timer":  {reason: "a timer will switch it", not: []string{"netio"}},
+		"timer":  {reason: "a timer will switch the relay", not: []string{"netio"}},
 		"error":  {reason: "but it reports over", not: []string{"tasmota", "netio", "gude"}},
 	} {
 		for model, outputs := range models {

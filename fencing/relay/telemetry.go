@@ -34,7 +34,7 @@ func (e telemetry) crossCheck(part fencing.PartReading) fencing.PartReading {
 		part.State, part.Raw = fencing.PowerTransition, part.Raw+", but "+e.pendingSwitch
 	case !off:
 	case metered.State != fencing.PowerOff:
-		metered.Raw += " (stuck contacts or a lagging meter)"
+		metered.Raw += ", so the relay may be stuck"
 		return metered
 	case len(e.errors) > 0:
 		part.State, part.Raw = fencing.PowerUnknown, fmt.Sprintf("%s, but it reports %s",
@@ -43,7 +43,7 @@ func (e telemetry) crossCheck(part fencing.PartReading) fencing.PartReading {
 	return part
 }
 
-const timerRunning = "a timer will switch it"
+const timerRunning = "a timer will switch the relay"
 
 // decodeLeniently decodes as much of data into out as fits. Fields that are missing or have another
 // type are left unchanged.
@@ -102,7 +102,7 @@ func parseShellyGen2Telemetry(response, _ []byte, _ int) (result telemetry) {
 	}
 	for _, err := range result.errors {
 		if strings.HasSuffix(err, "voltage") && !status.Result.Output {
-			result.pendingSwitch = "the relay may switch on again when the " + err + " ends"
+			result.pendingSwitch = "may switch on when the " + err + " ends"
 		}
 	}
 	return result
@@ -147,8 +147,9 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("if the relay contacts ever stick, a power-off could fail unnoticed. Send the " +
-		"Tasmota command `SetOption21 1` to keep the power meter running while the relay is off")
+	return errors.New("if the relay contacts ever stick, a power-off could fail unnoticed. Quorate needs the power " +
+		"meter to detect stuck contacts. Send the Tasmota command `SetOption21 1` to keep the power meter running " +
+		"while the relay is off")
 }
 
 // channelValue returns the Tasmota meter value of one relay: the element at index if data is a

@@ -192,7 +192,8 @@ func (c *LibvirtConfig) parseHosts(errs *options.Errors, list string) {
 		case err != nil:
 			errs.Add("url: entry %d %w", i+1, err)
 		case c.Transport != "" && transport != c.Transport:
-			errs.Add("url: entry %d uses %s, but all entries must use %s", i+1, transport, c.Transport)
+			errs.Add("url: entry %d uses %s, but an earlier entry uses %s. All entries must use the same transport",
+				i+1, transport, c.Transport)
 		case slices.ContainsFunc(c.Hosts, isSame):
 			errs.Add("url: %s is listed twice", host.Label)
 		default:

@@ -71,7 +71,7 @@ func ParseProxmox(settings map[string]string, purpose Purpose) (Config, error) {
 		errs.Add("token_id: the value must have the form USER@REALM!NAME, such as quorate@pve!fence")
 	}
 	if c.Token == "" {
-		errs.Add("token: the secret of the API token is required")
+		errs.Add("`token` is required. Set it to the secret of the API token")
 	}
 	if purpose == ForFencing || vmid != "" {
 		var err error

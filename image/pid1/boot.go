@@ -38,7 +38,7 @@ const remainingDriversDelay = time.Minute
 
 const helpText = `witness-init is the init process of the appliance image (docs/guides/appliance.md).
 It mounts the disk, configures the network, clock and firewall, joins a new machine
-to the witness cluster, and keeps witnessd running. It does nothing on other machines.
+to the witness cluster, and keeps witnessd running. It runs only on an appliance.
 
 Example kernel command line:
   rdinit=/init quorate.name=w2 quorate.join=TOKEN`

@@ -211,7 +211,7 @@ func (c *settingsManager) confirmTrial(ctx context.Context, id string) (*hw.Tria
 	defer c.mu.Unlock()
 	trial := c.lastTrial
 	if trial == nil || trial.ID != id {
-		return nil, errors.New("the appliance is no longer testing this settings change. " +
+		return nil, errors.New("this settings change is no longer waiting for confirmation. " +
 			"Run `witnessctl events` to see whether the change was kept or rolled back")
 	}
 	if !c.hasPendingTrial() {
@@ -265,7 +265,8 @@ func (c *settingsManager) applySavedSettings() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		logf("cannot read the settings change that was being tested when the machine rebooted: %v", err)
+		logf("using the last saved settings. A reboot interrupted a settings change, whose record cannot be read: %v",
+			err)
 	case c.saved.Diff(&trial.After) == "":
 		c.lastTrial = trial
 		defer c.finishTrial(trial, hw.TrialConfirmed)

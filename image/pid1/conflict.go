@@ -127,8 +127,8 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("the switch port may not be forwarding yet. The hosts %v do not respond on the interface %s. "+
-				"Waiting up to %s before checking that the address %s is free and using it",
+			logf("the network neighbors %v do not respond on the interface %s. The switch port may not be "+
+				"forwarding yet. Waiting up to %s before checking that the address %s is free and using it",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}

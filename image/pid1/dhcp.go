@@ -184,7 +184,8 @@ func readSavedLease(file string, witnessAddr netip.Addr) (*settings.Settings, er
 		return nil, err
 	}
 	if len(leased.Address) == 0 || leased.Address[0].Addr() != witnessAddr {
-		return nil, fmt.Errorf("the saved DHCP lease is not for the address %s", witnessAddr)
+		return nil, fmt.Errorf("there is no earlier DHCP lease for this witness's address %s to fall back on. Check "+
+			"the DHCP server", witnessAddr)
 	}
 	return leased, nil
 }

@@ -37,9 +37,8 @@ const (
 )
 
 var (
-	errAlreadyWitness = errors.New("this machine is already a witness. Setting it up again requires a factory " +
-		"reset, which erases its data. To reset the machine, put a file named factory-reset on the boot partition " +
-		"(QUORATE)")
+	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. Only if you want " +
+		"to erase its data and set it up again, put a file named factory-reset on the boot partition (QUORATE)")
 	seedLabels = []string{"cidata", "CIDATA"}
 )
 
@@ -136,7 +135,7 @@ func (s *machineSettings) importSettingsFile(isWitness bool) (map[string]string,
 	}
 	s.Settings = *next
 	if err != nil {
-		logf("the settings change will be missing from the event log, because the event cannot be saved: %v", err)
+		logf("applying the settings change without recording it in the event log: %v", err)
 	}
 	if err := s.saveSettings(); err != nil {
 		return overrides, err
@@ -235,8 +234,8 @@ func removeFromBoot(names []string) error {
 		return errors.Join(errs...)
 	})
 	if err != nil {
-		return fmt.Errorf("secrets may remain on the boot partition, because deleting %s failed. Delete these files "+
-			"manually. Cause: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("secrets may remain on the boot partition. Delete %s manually. Cause: %w",
+			strings.Join(names, ", "), err)
 	}
 	return nil
 }

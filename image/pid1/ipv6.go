@@ -268,7 +268,8 @@ func (s *machineSettings) maintainIPv6(
 ) {
 	for ctx.Err() == nil {
 		if err := makeAddressPermanent(link, config.address); err != nil {
-			logf("cannot refresh the address %s: %v", config.address.Addr(), err)
+			logf("the IPv6 address %s may expire, because its lifetime cannot be extended: %v",
+				config.address.Addr(), err)
 		}
 		if !config.renewAt.IsZero() && time.Now().After(config.renewAt) {
 			next := ipv6Config{}

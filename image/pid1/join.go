@@ -32,7 +32,7 @@ func (session *setupSession) joinWithToken() error {
 	case len(s.Address) > 0 && strings.Contains(rejection, "rule join.address"):
 		session.reportSetupError("address", "the witness cluster rejected this machine: "+rejection)
 	case rejection != "":
-		session.reportSetupError("join", "the witness cluster rejected this machine: "+rejection)
+		session.reportSetupError("join", "the join failed: "+rejection)
 	case err != nil:
 		return err
 	}
@@ -81,7 +81,7 @@ func (s *machineSettings) connectAndJoin(ctx context.Context, drivers *driverLoa
 		if err == nil || rejectionMessage(err) != "" {
 			return err
 		}
-		logf("cannot join the witness cluster, retrying in %s: %v", wait, err)
+		logf("retrying the join in %s. Last error: %v", wait, err)
 		retry.Sleep(ctx, wait)
 	}
 	return context.Cause(ctx)

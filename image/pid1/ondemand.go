@@ -80,7 +80,7 @@ func unpackProgram(loader bootLoader, launcherPath string) error {
 	})
 	if err != nil {
 		_ = unix.Unmount(dir, unix.MNT_DETACH) // The next request mounts it again.
-		return fmt.Errorf("this appliance cannot %s, because the program %s cannot be read from the disk. "+
+		return fmt.Errorf("this appliance cannot %s, because the program %s cannot be loaded. "+
 			"Upgrade the appliance or replace it. Cause: %w", program.Purpose, program.Name, err)
 	}
 	logf("unpacked the program %s, which this appliance needs to %s", program.Name, program.Purpose)

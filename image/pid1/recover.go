@@ -69,8 +69,8 @@ func runRecoveryRequest(ctx context.Context) {
 	reportRejection := func(err error) {
 		reportProblem("recover", hw.HardwareProblem{
 			Text: recoverName + " was not applied: " + err.Error(),
-			NextStep: "if the other witnesses are permanently lost, correct the file. " +
-				"Then put it on the boot partition QUORATE again (docs/guides/backup.md)",
+			NextStep: "continue only if the other witnesses are permanently lost. Correct the file and put it on " +
+				"the boot partition QUORATE again (docs/guides/backup.md)",
 		})
 	}
 	const requestFile = bootDir + "/" + recoverName

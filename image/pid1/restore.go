@@ -186,8 +186,8 @@ func finishRestore() {
 	if fileExists(restoringFile) && fileExists(restoreDir) {
 		toRemove = append(toRemove, restoreDir)
 	} else if len(keys) > 0 {
-		logf("the backup will not be restored because this machine is already a witness. For security, the key that " +
-			"decrypts backups is being deleted from the `restore` directory")
+		logf("the backup will not be restored because this machine is already a witness. For security, the copy of " +
+			"the backup key in the `restore` directory is being deleted. Keep your own copy to decrypt your backups")
 	}
 	if len(toRemove) > 0 {
 		zeroErr := withWritableMount(bootDir, func() error { return zeroFiles(keys) })
@@ -259,7 +259,7 @@ func ensureTrustedClock(ctx context.Context, providedText, source string) error 
 	}
 	provided, err := time.Parse(time.RFC3339, providedText)
 	if err != nil {
-		return fmt.Errorf("%s must contain a time such as 2026-12-24T18:00:00Z", source)
+		return fmt.Errorf("%s must contain the current time, in a form such as 2026-12-24T18:00:00Z", source)
 	}
 	if clockIsEstimated.Load() && provided.Before(buildTime()) {
 		return fmt.Errorf("%s contains %s, which is before the build date of this Quorate version. "+
@@ -268,6 +268,7 @@ func ensureTrustedClock(ctx context.Context, providedText, source string) error 
 	if time.Until(provided) <= 0 {
 		return nil
 	}
-	logf("no time server responds. Setting the clock to the provided time %s", provided.UTC().Format(time.DateTime))
+	logf("no time server responds. Setting the clock to %s, taken from %s",
+		provided.UTC().Format(time.DateTime), source)
 	return setClock(provided)
 }

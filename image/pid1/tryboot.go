@@ -134,8 +134,7 @@ func (t *trybootLoader) trialName() string {
 func (t *trybootLoader) confirmVersion() error {
 	runningPart, _ := t.bootPartitions()
 	if runningPart == 0 {
-		return errors.New("the appliance cannot tell which partition of the SD card it booted from. " +
-			"The next reboot may return to the previous version")
+		return errors.New("the appliance cannot tell which partition of the SD card it booted from")
 	}
 	return withWritableMount(t.dir, func() error { return t.setDefaultPartition(runningPart) })
 }
@@ -197,7 +196,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	}
 	written := io.NewSectionReader(headOverlay{to, firstSector}, 0, int64(len(firstSector))+n)
 	if err := from.checkCopy(written); err != nil {
-		return fmt.Errorf("the SD card may be faulty. The update that was written to the card failed verification: %w",
+		return fmt.Errorf("the copy on the card failed verification. Try the upgrade again. If it fails again, the "+
+			"SD card may be faulty.\n%w",
 			err)
 	}
 	if _, err := to.WriteAt(firstSector, 0); err != nil {

@@ -52,7 +52,8 @@ func flattenMapping(mapping *yaml.Node) (map[string]string, error) {
 			if item.Kind != yaml.ScalarNode {
 				errs = append(errs, ValidationError{
 					name,
-					"this setting must be a single value, or several values separated by commas",
+					"this setting cannot contain nested YAML. Use a single value, or several values separated by " +
+						"commas",
 				})
 			}
 			parts = append(parts, item.Value)

@@ -25,8 +25,8 @@ func TestMerge(t *testing.T) {
 		"address: 10.0.2.21":     `address: "10.0.2.21" is not an address with a prefix length, such as 10.0.2.11/24`,
 		"npt:":                   "npt: unknown setting",
 		"ntp: a\nntp: b":         "ntp: this setting appears twice",
-		"address: {ip: 10.0.2.3}": "address: this setting must be a single value, or several values separated by " +
-			"commas",
+		"address: {ip: 10.0.2.3}": "address: this setting cannot contain nested YAML. Use a single value, or " +
+			"several values separated by commas",
 	} {
 		overrides, err := ParseOverrides([]byte(file))
 		next := before

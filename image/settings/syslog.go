@@ -40,7 +40,7 @@ func ParseSyslogServer(text string) (*SyslogServer, error) {
 	if server.Protocol != "tls" {
 		if len(fields) > 2 {
 			return nil, fmt.Errorf("unexpected %q after the address. "+
-				"Only the protocol `tls` accepts a certificate fingerprint",
+				"Write a port as HOST:PORT. If you meant a certificate fingerprint, use the protocol `tls`",
 				strings.Join(fields[2:], " "))
 		}
 		return server, nil

@@ -86,7 +86,8 @@ func ReadRelease(efi io.ReaderAt) (Release, error) {
 	}
 	f, err := pe.NewFile(efi)
 	if err != nil {
-		return Release{}, fmt.Errorf("the update is not an EFI file: %w", err)
+		return Release{}, fmt.Errorf("the update is not an EFI file. Use the appliance update file of a Quorate "+
+			"release.\n%w", err)
 	}
 	r := Release{
 		Arch: map[uint16]string{pe.IMAGE_FILE_MACHINE_AMD64: "amd64", pe.IMAGE_FILE_MACHINE_ARM64: "arm64"}[f.Machine],

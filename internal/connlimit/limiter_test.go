@@ -106,7 +106,7 @@ func TestMemoryRejectionIsReported(t *testing.T) {
 	l := &Limiter{OnReject: func(remote, _, why string) { told += remote + " " + why }}
 	c := l.Admit(&net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1}, nil)
 	if !c.TryReserveBytes(2*maxUnauthenticatedBytes) || c.TryReserveBytes(1) ||
-		told != "192.0.2.1:1 memory limit for requests reached" {
+		told != "192.0.2.1:1 the witness reached its memory limit for requests" {
 		t.Errorf("got report %q, want one about the memory limit", told)
 	}
 }

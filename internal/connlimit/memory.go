@@ -69,7 +69,7 @@ func (c *Conn) TryReserveBytes(n int) bool {
 	exceedsBase := c.heldBytes+n > BaseBytesPerConn
 	isLimitReached := c.pool.excessBytes[c.group] >= groupLimit || *classBytes >= classLimit
 	if exceedsBase && isLimitReached {
-		c.reportRejection("memory limit for requests reached")
+		c.reportRejection("the witness reached its memory limit for requests")
 		return false
 	}
 	c.addBytesLocked(n)

@@ -129,7 +129,8 @@ func (a *CA) signClient(
 func (a *CA) Renew(old *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	cluster, kind, name, ok := PrincipalOf(old)
 	if !ok || kind != KindWitness || cluster != a.Cluster {
-		return nil, fmt.Errorf("the certificate does not belong to any witness in the witness cluster %q",
+		return nil, fmt.Errorf("the CA of the witness cluster %q renews only its own witness certificates. Check "+
+			"that the certificate and CA files come from the same witness cluster",
 			a.Cluster)
 	}
 	return a.issueNamed(name, &x509.Certificate{

@@ -65,7 +65,7 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	want := nameURI(witnesses, KindQdevice, chain[0].Subject.CommonName).String()
 	if len(chain[0].URIs) != 1 || chain[0].URIs[0].String() != want {
 		return fmt.Errorf("the certificate of %q is not a corosync cluster certificate. "+
-			"The quorum device port requires the URI %s as a subject alternative name",
+			"Use a certificate that was issued for the quorum device. The expected subject alternative name is %s",
 			chain[0].Subject.CommonName, want)
 	}
 	return nil

@@ -73,7 +73,7 @@ var cardCases = map[string]struct{ cluster, incident, store, want, unwanted stri
 	"lost quorum": {
 		incident: `kind: 'no-quorum', site: '',
 			with_failsafe: {names: ['one'], total: 1}, without_failsafe: {names: ['two'], total: 3}`,
-		want: "Without failsafe mode.*two and 2 more.*With failsafe mode.*one",
+		want: "Clusters without failsafe mode.*two and 2 more.*Clusters with failsafe mode.*one",
 	},
 }
 

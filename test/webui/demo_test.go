@@ -60,7 +60,7 @@ func TestDemoScene(t *testing.T) {
 		FindStringSubmatch(lab.WaitText(t, lab.DefaultTimeout, printed, "Cause a failure"))[1]
 	forEachBrowser(t, laptop, func(_ *testing.T, b *browser) {
 		b.open(address)
-		b.waitForText("No action is required", "5 of 5 up", "3\u00a0protected", "site3", "sync · lag", "bronze")
+		b.waitForText("No failure is detected", "5 of 5 up", "3\u00a0protected", "site3", "sync · lag", "bronze")
 		b.reportProblems(b.findRepeatedMessages())
 		b.saveDocsScreenshot("healthy", docsViewport)
 		b.inspectScreen("healthy")

@@ -104,7 +104,7 @@ func (f *incidentFixture) checkHealthy() {
 	f.waitRedundant(f.t, "carts")
 	f.waitRedundant(f.t, "sessions")
 	f.visitScreen("/", "3 of 3 up", "2 of 2 up", "async · lag", " positions", "clients (DNS)", "checkout")
-	f.expectIncident("No action is required")
+	f.expectIncident("No failure is detected")
 	f.reportProblems(f.findRepeatedMessages())
 	f.inspectScreen("overview")
 

@@ -166,7 +166,7 @@ func (b *browser) selectOption(value string) {
 }
 
 func (f *servicesFixture) checkService() {
-	f.visitScreen("/services", hostilePrefix("owner"), "Third party sso: no health check", "Report as HTML")
+	f.visitScreen("/services", hostilePrefix("owner"), `Third party "sso": no health check`, "Report as HTML")
 	f.inspectScreen("services")
 	f.activateElement("link", "checkout")
 	f.waitForText("50,000 EUR", hostilePrefix("impact"), hostilePrefix("contact"), "after 30m\n", "IE, FR",

@@ -84,13 +84,13 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	case old.LinkedAccount(c.Login) == c.Account:
 		return nil
 	case old.LinkedAccount(c.Login) != "":
-		return entry.Errorf(entry.CodeConflict, "the SSO login %q is already linked to another account at the "+
-			"identity provider. Someone else may have had this login name before you. "+
-			"Ask an admin to check the login",
+		return entry.Errorf(entry.CodeConflict, "Quorate has linked the login %q to an SSO account that is not "+
+			"yours. Someone else may have had this login name before you. Ask an admin to check the login",
 			c.Login)
 	case tx.State.PrincipalByAccount(c.Account) != nil:
 		return entry.Errorf(entry.CodeConflict, "cannot sign in as %q. Your identity provider account is already "+
-			"linked to another login name in Quorate. If your account was renamed, ask an admin to update your login",
+			"linked to another login name in Quorate. If your account was renamed, ask an admin to update the SSO "+
+			"login of your Quorate user",
 			c.Login)
 	}
 	p := *old

@@ -214,7 +214,8 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	for _, name := range c.Principals {
 		if tx.State.Principal(name) == nil {
 			return entry.Errorf(entry.CodeNotFound,
-				"the user or service account %q does not exist or was removed. Start the review again", name)
+				"the user or service account %q does not exist or was removed. Correct or omit the name, and "+
+					"repeat the access review", name)
 		}
 	}
 	for _, name := range c.Principals {

@@ -51,7 +51,7 @@ func (s *Directory) authorizeAffected(caller Caller, permission Permission, targ
 	switch {
 	case deniedCluster != "" && allowed.Allowed:
 		// Only a caller who has a role for one of the affected clusters is told about the others.
-		denial.Reason += fmt.Sprintf(". The action also affects cluster %s, so you need a role for that cluster too",
+		denial.Reason += fmt.Sprintf(". The action also affects cluster %s, so it requires a role for that cluster too",
 			deniedCluster)
 		return denial
 	case deniedCluster != "":
@@ -130,7 +130,7 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 	}
 	if len(tokenGrants) > 0 && s.indexOfCoveringGrant(tokenGrants, permission, target) < 0 {
 		return newDenial("access.token",
-			"token %s of %s does not have the %s permission for %s. The token is limited to %s",
+			"token %s of %s does not have the %s permission for %s. The token's roles: %s",
 			caller.TokenID, caller.Name, permission, target, formatGrants(tokenGrants))
 	}
 	if permission == PermissionFence {
@@ -296,8 +296,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 			"device's vote",
 			caller.Name, target.Host)
 	}
-	return newDenial("access.requester", "account %s is not allowed to request fencing on behalf of %s. "+
-		"Current roles: %s",
+	return newDenial("access.requester", "account %s is not allowed to name %s as the requester of a fencing "+
+		"action. Current roles: %s",
 		caller.Name, target.Requester, formatGrants(grants))
 }
 
@@ -309,7 +309,7 @@ func (t Target) String() string {
 	case t.Host != "":
 		return "host " + t.Host
 	case t.Member == AnyMember:
-		return "other hosts of cluster " + t.Cluster
+		return "all members of cluster " + t.Cluster
 	case t.Member != "":
 		return fmt.Sprintf("member %s of cluster %s", textutil.TruncateName(t.Member), t.Cluster)
 	case t.Cluster != "":

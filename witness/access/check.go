@@ -98,7 +98,8 @@ func (g Grant) validate() error {
 			"the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope",
 		)
 	case g.Role == RoleStorageAgent && (g.As == "" || g != Grant{Role: g.Role, As: g.As}):
-		return errors.New("the role storage-agent requires the scope `as=HOST`, and accepts no other scope")
+		return errors.New("the role storage-agent requires the scope `as=HOST`, and accepts no other scope. HOST is " +
+			"the host on which the agent runs")
 	case g.Member != "" && !isClusterRole:
 		return fmt.Errorf("the scope `member=%s` is valid only for the role `cluster:NAME`",
 			textutil.TruncateName(g.Member))
@@ -142,8 +143,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created. Your current credential is linked to too many SSO accounts. Sign in directly "+
-				"with SSO and try again")
+			"the token was not created. A token records everyone who issued it or the credentials that led to it, "+
+				"and that list is too long. Sign in directly with SSO and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)
@@ -158,8 +159,8 @@ func (tx Tx) setBreakGlassCodes(c SetBreakGlassCodes) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
 		if !textutil.IsValidName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
-			return entry.Errorf(entry.CodeInvalid, "the new break-glass codes were not saved, "+
-				"because one is malformed or a duplicate. Generate the codes again")
+			return entry.Errorf(entry.CodeInvalid, "the new break-glass codes were not saved, because one is "+
+				"malformed or a duplicate. Generate the codes again, and report this bug")
 		}
 		seen[g.ID] = true
 	}

@@ -76,8 +76,8 @@ func (s *Directory) SignedOutSessions(credentialID string) SignOut {
 // history.
 func (tx Tx) signOut(c SignOut) *entry.Error {
 	if c.CredentialID == "" || len(c.CredentialID) > maxTextBytes || len(c.SessionStarts) > maxSignedOutSessions {
-		return entry.Errorf(entry.CodeInvalid, "cannot sign out, because the request has an invalid credential ID or "+
-			"lists too many sessions")
+		return entry.Errorf(entry.CodeInvalid, "cannot sign out because of an internal error. Your session may "+
+			"still be valid. Please report this bug. Cause: invalid credential ID or too many sessions")
 	}
 	merged := tx.State.SignedOutSessions(c.CredentialID).WithSessions(c.SessionStarts...)
 	all := tx.State.signedOut.Set(c.CredentialID, merged)

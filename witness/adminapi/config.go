@@ -23,7 +23,7 @@ type ConfigApplyResponse struct {
 	Changes []manifest.Change `json:"changes"`
 	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name. To accept them, list each affected service in the 'confirm' parameter"`
 
-	Risks *risk.Change `json:"risks,omitempty" doc:"for a dry run: the risks that the change would add or remove; absent if nothing would change or no business services are configured"`
+	Risks *risk.Change `json:"risks,omitempty" doc:"the risks to business services that the change would add or remove. Returned only for a dry run, and absent if nothing would change or no business services are configured"`
 
 	Requirements *api.ChangeRequirements `json:"requirements,omitempty" doc:"the conditions that the change must meet to pass change review; absent if the change is not subject to review"`
 	Pending      uint64                  `json:"pending,omitempty" doc:"the ID of the change, if it is waiting for approval from a second user"`
@@ -34,7 +34,7 @@ type ConfigApplyResponse struct {
 type ChangeBody struct {
 	api.Meta
 	Change  api.ConfigChange `json:"change"`
-	Summary []string         `json:"summary" doc:"the configuration diff, with secrets masked. A long diff is truncated; 'change.differences' has the total count"`
+	Summary []string         `json:"summary" doc:"the configuration diff, with secrets masked. A long diff is truncated; 'change.differences' has the total number of differences"`
 
 	Changes      []manifest.Change       `json:"changes" doc:"all differences that would be applied if the change were approved; empty unless the change is pending"`
 	Losses       []host.Loss             `json:"losses" doc:"the disruptions to running services if the change were approved now; empty unless the change is pending"`
@@ -47,7 +47,7 @@ type ConfigCheckResponse struct {
 	Valid   bool              `json:"valid"`
 	Errors  api.ConfigErrors  `json:"errors"`
 	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
-	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change would cause to running services, such as the loss of fencing or of a DNS name; to apply the change, list each affected service in the 'confirm' parameter"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change would cause, such as the loss of fencing or of a DNS name. To apply the change, list the 'name' of each entry in the 'confirm' parameter"`
 
 	// Warnings lists, for a valid configuration, single points of failure for fencing, and DNS
 	// records whose target does not exist.

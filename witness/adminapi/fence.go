@@ -16,7 +16,7 @@ type HostView struct {
 	Hypervisor string `json:"hypervisor,omitempty" doc:"the hypervisor that runs the VM, as last reported by the platform. If the platform has not reported one, this is the hypervisor from the configuration"`
 	Zone       string `json:"zone,omitempty" doc:"the availability zone of a cloud instance"`
 
-	Status string `json:"status" enum:"up,unreachable,fenced,fence-lost,unknown" doc:"whether the host is running, as far as the witnesses can tell"`
+	Status string `json:"status" enum:"up,unreachable,fenced,fence-lost,unknown" doc:"whether the host is running, as far as the witnesses can tell. 'fence-lost' means that the host was fenced from Ceph, but may be able to write again"`
 
 	// Fenced is true if a fence device or an operator has confirmed that the host is off, and it
 	// has not been seen running since.

@@ -18,8 +18,8 @@ type IncidentsBody struct {
 	// A corosync cluster without the vote of the quorum device has the status unprotected, whether or
 	// not its nodes are running. So does a paused Patroni cluster whose primary has lost its lease.
 	// Clients need these fields to avoid showing such a cluster as running.
-	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters for which the witnesses cannot tell whether they are running. This happens if the quorum device is not voting for a cluster, or if the primary's lease expires in maintenance mode. These clusters have the status 'unprotected'"`
-	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on the clusters counted in 'unobserved_clusters'"`
+	UnobservedClusters int      `json:"unobserved_clusters" doc:"the number of clusters whose state is unknown to the witnesses. This happens if the quorum device is not voting for a cluster, or if the primary's lease expires in maintenance mode. These clusters have the status 'unprotected'"`
+	UnobservedServices []string `json:"unobserved_services" doc:"the services that depend on a cluster whose state is unknown to the witnesses"`
 }
 
 // Incident is a group of current problems that have one cause, such as the failure of a site.
@@ -37,17 +37,17 @@ type Incident struct {
 	Services      []string          `json:"services" doc:"the business services that depend on an affected cluster, in alphabetical order"`
 
 	Conditions      []api.Condition `json:"conditions" doc:"up to 10 of the incident's problems, most urgent first"`
-	ConditionsTotal int             `json:"conditions_total" doc:"the number of the incident's problems"`
+	ConditionsTotal int             `json:"conditions_total" doc:"the total number of problems in the incident, including those omitted from 'conditions'"`
 	Alerts          []IncidentAlert `json:"alerts" doc:"up to 10 open alerts that report the incident's problems"`
 
-	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"the clusters whose primary can stay writable without the witnesses (failsafe mode), according to its last report. Present only if the incident is a loss of the witness quorum"`
-	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary is not known to be able to stay writable without the witnesses (failsafe mode). Corosync clusters are not listed. Present only if the incident is a loss of the witness quorum"`
+	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"the clusters whose primary can stay writable without the witnesses (failsafe mode), according to the primary's last report. Present only if the incident is a loss of the witness quorum"`
+	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary may stop accepting writes without the witnesses, because failsafe mode is unavailable or its state is unknown. Corosync clusters are not listed. Present only if the incident is a loss of the witness quorum"`
 }
 
 // IncidentAlert is an open alert that reports a problem of an incident.
 type IncidentAlert struct {
 	ID             uint64   `json:"id" doc:"the ID of the alert"`
-	Clusters       []string `json:"clusters" doc:"to acknowledge the alert, a user needs permission for these clusters. If the list is empty, the user needs permission for all clusters"`
+	Clusters       []string `json:"clusters" doc:"the clusters that a user's role must cover to acknowledge the alert. An empty list means all clusters"`
 	AcknowledgedBy string   `json:"acknowledged_by,omitempty" doc:"the user who acknowledged the alert; absent if the alert is unacknowledged, or has worsened since it was acknowledged"`
 }
 
@@ -59,7 +59,7 @@ type AffectedCluster struct {
 	Primary string        `json:"primary,omitempty" doc:"the member that is the primary; absent if there is none"`
 	// Transition is shown as the progress of the incident, or as what the witnesses have done.
 	Transition *api.Transition `json:"run,omitempty" doc:"the failover or switchover that is in progress, or the failover that the incident has caused"`
-	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"how the failover in 'run' established that the old primary had stopped, such as by a confirmed power-off; absent until the old primary has lost its role"`
+	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"how the failover established that the old primary had stopped, such as by a confirmed power-off; absent until the old primary has lost its role"`
 
 	MultiPrimary  bool `json:"multi_primary,omitempty" doc:"true if all members accept writes, as in a Galera cluster"`
 	NoReplicaLeft bool `json:"no_replica_left,omitempty" doc:"true if every member except the primary is fenced, unreachable or disconnected"`
@@ -77,7 +77,7 @@ type HostActions struct {
 
 // ClusterNames is a shortened list of clusters.
 type ClusterNames struct {
-	Names []string `json:"names" doc:"the names of up to 10 clusters"`
+	Names []string `json:"names" doc:"up to 10 cluster names from this list; 'total' has the full count"`
 	Total int      `json:"total" doc:"the number of clusters, including those that are not listed"`
 }
 

@@ -80,7 +80,7 @@ type ServiceSummary struct {
 	Primary   string                  `json:"primary,omitempty"`
 	Status    health.Status           `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status"`
 	Reason    string                  `json:"reason" doc:"the reason for the health status, in one sentence"`
-	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"for a running cluster: whether failover would be automatic if the primary's host failed, if that host failed together with its BMC, and if its whole site failed"`
+	Scenarios health.ScenarioOutcomes `json:"scenarios,omitzero" doc:"whether a running cluster would fail over automatically in each of three scenarios: the primary's host fails, that host and its BMC fail, or its whole site fails"`
 	RTO       float64                 `json:"rto,omitempty" doc:"the recovery time objective (RTO) of the cluster's tier, in seconds"`
 	RPO       *float64                `json:"rpo,omitempty" doc:"the recovery point objective (RPO) of the cluster's tier, in seconds; 0 allows no data loss"`
 	// LastDrill is the last drill that ran; a drill that passed without measuring anything does not

@@ -148,7 +148,8 @@ func ParseConfig(raw []byte) (*Config, error) {
 // each invalid setting. seen has the names of the earlier leases, and the name of l is added to it.
 func (l *Lease) validateAndBuildDriver(seen map[string]bool) (problems []string) {
 	if !leaseNamePattern.MatchString(l.Name) {
-		problems = append(problems, "name: must be the name of a cluster in the Quorate configuration")
+		problems = append(problems, "name: this is not a valid cluster name. Use the name of a cluster in the "+
+			"Quorate configuration")
 	} else if seen[l.Name] {
 		problems = append(problems, "name: an earlier lease in this file has the same name. Each lease name must be "+
 			"unique")

@@ -217,7 +217,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 	pending := pendingRelease{Lease: old.Lease, Request: from.addTo(request)}
 	for ctx.Err() == nil {
 		if mayRun && old.Supervisor.isRunning() {
-			err = errors.New("the command that the previous agent process started is still running")
+			err = errors.New("the previous run's command is still running. Try again when it has exited")
 		} else if err = pending.send(ctx, witnesses); err == nil {
 			_ = os.Remove(path)
 			return nil

@@ -70,7 +70,7 @@ func listenFailsafe(c FailsafeConfig, log *slog.Logger) *failsafeSocket {
 	s := &failsafeSocket{conn}
 	log.Warn("cannot open the UDP port for failsafe mode. The agent uses a random port instead, which a firewall may "+
 		"block. Set `failsafe_port` in agent.yaml to a free port",
-		"port", s.localPort(), "err", err)
+		"random_port", s.localPort(), "err", err)
 	return s
 }
 
@@ -154,10 +154,10 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
-			"To avoid split-brain, first wait for the lease TTL of cluster %s plus the primary's self-fencing time "+
-			"(`stops_service_within` in the agent's log on the primary). "+
-			"Only then delete %s and start the agent again. Cause: %w",
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Deleting the file "+
+			"too early risks split-brain. Add the lease TTL of cluster %s to the time `stops_service_within` from "+
+			"the agent's log on the primary. Wait that long from now. Only then delete %s and start the agent again. "+
+			"Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link
@@ -216,7 +216,7 @@ func (h *leaseHandler) sendFailsafeRequests(requests []core.FailsafeRequest) {
 			h.log.Warn("entering failsafe mode: this primary stays writable although the witnesses are unreachable. " +
 				"This is safe, because every replica has confirmed that it will not take over")
 		} else {
-			h.log.Info("failsafe mode has ended")
+			h.log.Info("failsafe mode has ended, so this member no longer runs as primary without the witnesses")
 		}
 	}
 }

@@ -115,8 +115,7 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 	// Give self-fencing the environment, including the token, for the commands with which it would
 	// stop the service.
 	if err := h.selfFence.Send(ctx, selffence.Request{Lease: h.Name, Term: job.Term, Scope: new(scope)}); err != nil {
-		return fmt.Errorf("this member cannot become the primary, because the agent's self-fencing process is "+
-			"unavailable. Cause: %w", err)
+		return fmt.Errorf("the agent could not prepare self-fencing, which a primary requires: %w", err)
 	}
 	// Self-fencing learns the process group of each running command, so that it can kill the
 	// command before it stops the service.

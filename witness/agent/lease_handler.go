@@ -287,9 +287,10 @@ func (h *leaseHandler) handleJobResult(now time.Duration, job *core.Job, result 
 // describeLostWrites returns the log message for a loss that a driver has reported.
 func describeLostWrites(loss string) string {
 	if strings.HasPrefix(loss, api.PossibleLossPrefix) {
-		return "the primary may be missing data that this member had. Details: " + loss
+		return "the primary may be missing data that this member had. This affects " +
+			strings.TrimPrefix(loss, api.PossibleLossPrefix)
 	}
-	return "the primary is missing data that this member had. Details: " + loss
+	return "the primary is missing data that this member had. This affects " + loss
 }
 
 // warnOnce logs an error only when it first occurs, or when the message or the witnesses' refusal

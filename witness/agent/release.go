@@ -142,7 +142,8 @@ func closeInheritedFilesOnExec() {
 func ServeReleaser(ctx context.Context, input io.Reader) error {
 	var job releaseJob
 	if err := json.NewDecoder(input).Decode(&job); err != nil {
-		return fmt.Errorf("cannot read the list of leases to release: %w", err)
+		return fmt.Errorf("no lease was released, because the background process did not receive the list of leases "+
+			"from the exiting agent: %w", err)
 	}
 	witnesses, err := leaseclient.New(job.Client)
 	if err != nil {

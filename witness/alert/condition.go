@@ -64,10 +64,11 @@ func (k *Kind) Runbook() string {
 	case k.Severity == Info:
 		notified = "Notifications go only to alert receivers that are configured with `min_severity: info`."
 	case k.NotifyAfter > 0:
-		notified = "A notification is sent when the problem has lasted " + textutil.FormatAge(k.NotifyAfter) + "."
+		notified = "A notification is sent when the problem has lasted " +
+			textutil.FormatAge(k.NotifyAfter) + "."
 	}
 	if k.Escalates {
-		notified += " The severity is raised if the alert is not acknowledged within 1 hour (configurable with " +
+		notified += " The alert is escalated if it is not acknowledged within 1 hour (configurable with " +
 			"`alerts.escalate_after`)."
 	}
 	var text strings.Builder

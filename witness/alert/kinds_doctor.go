@@ -36,8 +36,8 @@ var DoctorKinds = []Kind{
 		LikelyCauses: "A witness has a faulty disk or faulty memory, or Quorate has a bug.",
 		Clears:       "when all witnesses have the same data",
 		Steps: "Save the logs of the witnesses that disagree, so that you can attach them to a bug report.\nStop the " +
-			"witness whose data differs from the data on the other witnesses.\nReplace that witness. You can reuse " +
-			"its machine, but not its name. See docs/guides/replace-witness.md.",
+			"witness whose data differs from that of the majority.\nReplace that witness. You can reuse its machine, " +
+			"but not its name. See docs/guides/replace-witness.md.",
 	},
 	{
 		ID:           "config",

@@ -317,7 +317,7 @@ var serviceKinds = []Kind{
 			"Further promotions are blocked until that former primary has stopped or is fenced again.",
 		LikelyCauses: "A Ceph administrator has removed a blocklist entry of the host. " +
 			"Alternatively, Quorate tried to unblock the host, but could not confirm the result.",
-		Clears: "when the host is fenced again or unblocked",
+		Clears: "when the host is fenced again, or when an operator ends its fencing with `witnessctl fence unblock`",
 		Steps: "Fence the host again with `witnessctl fence off HOST --allow-storage`.\n" +
 			"If the service was still running on that host, check the data for corruption.\n" +
 			"Reboot the host, and run `witnessctl fence unblock HOST`.",
@@ -330,11 +330,10 @@ var serviceKinds = []Kind{
 		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second one.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
-		Steps: "Stop witness-agent on the machine that wrongly claims to be the member. " +
-			"Alternatively, correct `member` in that machine's agent.yaml.\n" +
-			"If that machine is the member's real host, " +
-			"its IP address may be missing from the Quorate configuration. " +
-			"In that case, add the address to the host's `addresses` or `nat_addresses`.",
+		Steps: "Check whether the rejected machine is the member's real host. If it is not, stop witness-agent on " +
+			"it. Alternatively, correct `member` in that machine's agent.yaml.\nIf the rejected machine is the real " +
+			"host, its IP address may be missing from the Quorate configuration. In that case, add the address to " +
+			"the host's `addresses` or `nat_addresses`.",
 	},
 	{
 		ID:       WeakIdentity,

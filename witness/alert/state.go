@@ -24,11 +24,11 @@ type Alert struct {
 
 	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`
 	ResolvedAt     int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
-	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification; the value comes from the witnesses' internal clock and is not a Unix timestamp"`
+	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification, for internal use; counted in nanoseconds on the witnesses' own clock, and not convertible to a date"`
 	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
 	// resolved, on the monotonic clock of the Raft log.
 	PhaseStartedAt   entry.Time `json:"begun"`
-	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment; the value comes from the witnesses' internal clock and is not a Unix timestamp"`
+	AwaitingAckSince entry.Time `json:"waits" doc:"time at which the alert started to wait for acknowledgment, for internal use; counted in nanoseconds on the witnesses' own clock, and not convertible to a date"`
 
 	Notification     int    `json:"notification" doc:"sequence number of the latest notification"`
 	NotificationType string `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
@@ -46,7 +46,7 @@ type Assessment struct {
 	Rank       int         `json:"rank" doc:"urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`
 	Since      int64       `json:"since" doc:"time at which the problem was first detected, in Unix milliseconds"`
 	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps appearing and disappearing; the alert stays open until that stops"`
-	Conditions []Condition `json:"conditions" doc:"problems that are grouped in this alert, as of the alert's last update; at most ten are listed, most severe first"`
+	Conditions []Condition `json:"conditions" doc:"problems that the assessed alert covered at its last update; at most ten are listed, most severe first"`
 	Subjects   []string    `json:"subjects,omitempty" doc:"identifiers of all problems that have been grouped in this alert; empty after the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	Tiers      []string    `json:"tiers,omitempty"`
@@ -60,7 +60,7 @@ type Stage struct {
 	Cluster      string `json:"cluster,omitempty"`
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
-	Notification int    `json:"notification" doc:"sequence number of the notification that announced this entry in the alert's history"`
+	Notification int    `json:"notification" doc:"sequence number of the notification that was sent when the alert reached this stage"`
 	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
 }
 

@@ -75,7 +75,7 @@ type AlertStage struct {
 	Cluster      string    `json:"cluster,omitempty"`
 	Site         string    `json:"site,omitempty"`
 	Tier         string    `json:"tier,omitempty"`
-	Notification int       `json:"notification" doc:"the sequence number of the notification that announced this entry in the alert's history"`
+	Notification int       `json:"notification" doc:"the sequence number of the notification that was sent when the alert reached this stage"`
 	Time         time.Time `json:"time"`
 }
 

@@ -5,7 +5,7 @@ type AlertsBody struct {
 	Meta
 	Pagination
 	Alerts    []*Alert `json:"alerts"`
-	Receivers int      `json:"receivers" doc:"the number of configured alert receivers (destinations for notifications); if it is 0, no alerts are raised"`
+	Receivers int      `json:"receivers" doc:"the number of configured alert receivers (destinations for notifications); without a receiver, alerting is off and no new alerts are recorded"`
 }
 
 // AlertBody is a response that contains one alert.

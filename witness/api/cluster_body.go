@@ -103,7 +103,7 @@ type QnetdNode struct {
 	TLS bool `json:"tls"`
 	// CertificateVerified is true if the witness has verified the node's client certificate.
 	CertificateVerified bool    `json:"certificate_verified"`
-	Vote                string  `json:"vote" doc:"the quorum device's last reply to the node about its vote. The reply can be ACK (vote granted), NACK (vote denied) or another value"`
+	Vote                string  `json:"vote" doc:"the quorum device's last reply to the node about its vote. ACK grants the vote, and NACK denies it. After any other reply, see 'last_vote' for the last decision"`
 	LastVote            string  `json:"last_vote" doc:"the last decision that the quorum device sent to the node: ACK (the node has the vote) or NACK (it does not)"`
 	Witness             string  `json:"witness" doc:"the witness to which the node is connected"`
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`

@@ -25,8 +25,8 @@ type PoolOverrideRequest struct {
 	// State is the override to apply. The values up and down override the health of a target, and
 	// primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses
 	// until release. clear removes an override.
-	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear"`
-	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit this field if state is 'prepare', 'hold' or 'release'. If state is 'clear', omit this field to remove the overrides of all targets"`
+	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear" doc:"the override to apply. 'up' and 'down' set the health of a target, and 'primary' selects the target. 'prepare' lowers the TTL. 'hold' freezes the DNS responses until 'release'. 'clear' removes an override"`
+	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit it if the field 'state' is 'prepare', 'hold' or 'release', which apply to the whole pool. If 'state' is 'clear', omit this field to remove the overrides of all targets"`
 	Duration string `json:"for,omitempty" doc:"how long the override lasts, such as 30m; by default, until it is cleared"`
 	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason   string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
@@ -54,7 +54,7 @@ type DNSPreparation struct {
 // planned change of the primary sooner.
 type DNSPrepareRequest struct {
 	State    string `json:"state" enum:"prepare,clear" doc:"the value 'prepare' lowers the TTL of the cluster's DNS names before a planned change. The value 'clear' restores the normal TTL"`
-	Duration string `json:"for,omitempty" doc:"how long the TTL stays low, such as 30m; by default, until it is cleared"`
+	Duration string `json:"for,omitempty" doc:"how long the TTL stays low, such as 30m; by default, until you send a request with 'state' set to 'clear'"`
 	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`
 	Reason   string `json:"reason" doc:"the reason for the request, which is recorded in the audit log"`
 }

@@ -47,5 +47,5 @@ type FailsafePeer struct {
 	// Addresses lists the addresses of the standby's host.
 	Addresses []string `json:"addresses"`
 	Port      uint16   `json:"port" doc:"the UDP port on which the standby's agent accepts failsafe requests"`
-	Key       string   `json:"key" doc:"the secret that the primary shares with this standby"`
+	Key       string   `json:"key" doc:"the shared secret that authenticates failsafe messages between the primary and this standby"`
 }

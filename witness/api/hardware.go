@@ -80,7 +80,7 @@ type ContractStatus struct {
 	DaysLeft int    `json:"days_left" doc:"number of days until the contract ends; 0 on its last valid day, and negative after that day"`
 	Status   string `json:"status" enum:"active,expiring,expired" doc:"status of the contract; 'expiring' means that the contract ends within its warning period (the setting warn_before)"`
 
-	Cost     float64 `json:"cost,omitempty" doc:"cost of the renewal; absent if unknown"`
+	Cost     float64 `json:"cost,omitempty" doc:"cost of renewing this contract, in the currency that the field 'currency' names; absent if unknown"`
 	Currency string  `json:"currency,omitempty"`
 }
 

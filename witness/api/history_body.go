@@ -52,6 +52,6 @@ type ServiceAvailability struct {
 // Outage is one period in which a service was down.
 type Outage struct {
 	Start    time.Time `json:"start" doc:"when the outage was first observed"`
-	End      time.Time `json:"end" doc:"when the outage was last observed"`
+	End      time.Time `json:"end" doc:"when the outage was last observed; this time keeps advancing while the outage continues"`
 	Downtime float64   `json:"downtime_seconds" doc:"the part of the outage that counts as downtime in this month"`
 }

@@ -78,7 +78,7 @@ type MemberReport struct {
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
 	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary from which this member replicates. Omit this field if the member's data has diverged from that primary's data"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Set this field only if the member read its replication position ('position') after that primary had stopped"`
+	After   uint64 `json:"after,omitempty" doc:"confirms that 'position' was read after the old primary had stopped. The value is the old primary's epoch (promotion counter). Omit this field if 'position' may have been read earlier"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -98,7 +98,7 @@ type MemberReport struct {
 	// includes the current positions of its replicas.
 	HasAllWrites bool `json:"has_all_writes,omitempty"`
 
-	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. This field is sent by witness-agent. A client that omits it does not take part in failsafe mode"`
+	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"the member's status in failsafe mode, in which the primary keeps running without the witnesses. A member whose reports omit this field does not take part in failsafe mode"`
 
 	Component Component `json:"component,omitzero" doc:"the member's state in a multi-primary pair, such as two Galera nodes; absent for other services"`
 	Conflicts Conflicts `json:"conflicts,omitzero" doc:"the write conflicts on this member since its database server started; only for a multi-primary pair, such as two Galera nodes"`
@@ -245,7 +245,7 @@ type EpochTokenBody struct {
 	Token string `json:"token" doc:"a signed token that names the primary and its epoch (promotion counter); see docs/concepts/leases.md"`
 	// Epoch is the cluster's promotion counter, as the token states it.
 	Epoch    uint64   `json:"epoch"`
-	ValidFor Duration `json:"valid" doc:"the validity period of the token in seconds, counted from just before the caller sent the request"`
+	ValidFor Duration `json:"valid" doc:"the validity period of the token in seconds. To get the expiry time, note the time before you send the request, and add this period"`
 }
 
 // PossibleLossPrefix starts a MemberReport.LostWrites text if the member does not know whether any

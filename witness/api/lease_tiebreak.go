@@ -26,21 +26,21 @@ func (s ComponentState) IsPrimary() bool {
 // Component is what a member of a multi-primary pair reports in order to get the deciding vote. Only
 // the member with that vote may continue, or bootstrap the cluster, without the other member.
 type Component struct {
-	State    ComponentState `json:"state" enum:"unknown,paired,waiting,alone,inactive" doc:"whether the member belongs to Galera's primary component (the nodes that may commit)"`
+	State    ComponentState `json:"state" enum:"unknown,paired,waiting,alone,inactive" doc:"the member's Galera state. 'paired': both members form the primary component (the nodes that may commit). 'waiting': commits are blocked, because the other member does not respond. 'alone': this member is the only node in the primary component. 'inactive': the server is stopped or outside the primary component. 'unknown': the server is starting, catching up or not responding"`
 	History  string         `json:"history,omitempty" maxLength:"128" doc:"the Galera state UUID, which identifies the cluster's replication history; absent if the member's replication position is unknown"`
-	Seqno    uint64         `json:"seqno,omitempty" doc:"the Galera sequence number (seqno) at which the member's primary component was formed. In the state 'inactive', the member reports the seqno of its last commit instead"`
-	Claim    string         `json:"claim,omitempty" maxLength:"64" doc:"a random ID for the member's request for the deciding vote (the right to run without the other member). In the state 'inactive', the member must choose a new ID whenever the replication position or the server process changes"`
-	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the ID ('claim') of the other member's request to run alone. Send the ID that this member knew before it checked its database server. This proves that the check is newer than that request"`
-	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"to give back the deciding vote (the right to run without the other member), set this field to the 'claim' ID that was granted. First verify that this member's database server cannot continue alone"`
+	Seqno    uint64         `json:"seqno,omitempty" doc:"the Galera sequence number (seqno) at which the member's primary component was formed. If the field 'state' is 'inactive', the member reports the seqno of its last commit instead"`
+	Claim    string         `json:"claim,omitempty" maxLength:"64" doc:"set this field to a random ID to request the deciding vote (the right to run without the other member). While the field 'state' is 'inactive', choose a new ID whenever the database server starts, stops or changes its replication position"`
+	Answers  string         `json:"answers,omitempty" maxLength:"64" doc:"the other member's 'claim' ID, to which this report responds. First note 'peer.claim' from the witnesses' last response, then read the state of the local database server, and send both. This order proves that the state was read after the other member asked to run alone"`
+	Returned string         `json:"returned,omitempty" maxLength:"64" doc:"to give back the deciding vote (the right to run without the other member), set this field to the 'claim' ID that was granted. The other member may then get the vote. To avoid split-brain, first make sure that this member's database server cannot accept writes alone"`
 	Unsafe   string         `json:"unsafe,omitempty" maxLength:"500" doc:"a server setting that risks split-brain. With this setting, the server could form a Galera primary component without the witnesses' deciding vote"`
 }
 
 // Tiebreak tells a member of a multi-primary pair who has the deciding vote.
 type Tiebreak struct {
-	Granted     string    `json:"granted,omitempty" doc:"present only if this member has the witnesses' deciding vote (the right to run without the other member). The value is the 'claim' ID with which this member requested the vote"`
-	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has accepted the loss of the other member's data. This member must then start a new replication history, with a new Galera state UUID"`
+	Granted     string    `json:"granted,omitempty" doc:"present only if the calling member has the witnesses' deciding vote (the right to run without the other member). The value is the random ID that the member sent in the field 'claim' to request the vote"`
+	Forced      bool      `json:"forced,omitempty" doc:"true if an operator has let the calling member run alone, accepting the loss of its peer's data. The calling member must then start a new replication history, with a new Galera state UUID"`
 	PeerHasVote bool      `json:"peer_has_vote,omitempty" doc:"true if the other member of the two-node cluster has the witnesses' deciding vote, and may therefore accept writes alone"`
-	Peer        Component `json:"peer,omitzero" doc:"the other member's last report; absent if that member is not connected to the witnesses"`
+	Peer        Component `json:"peer,omitzero" doc:"the Galera state last reported by the caller's peer in the two-node cluster; absent if the peer is not connected to the witnesses"`
 }
 
 // Conflicts counts the transactions that conflicted with a write on the other member of a

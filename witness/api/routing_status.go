@@ -128,7 +128,7 @@ type RouterSession struct {
 // AnycastStatus is an anycast address of the DNS server, with the witnesses that announce it.
 type AnycastStatus struct {
 	Address       string         `json:"address"`
-	Announcements []Announcement `json:"announcements" doc:"the route that each witness announces for this address. A witness serves the address if the state of its route is 'current'"`
+	Announcements []Announcement `json:"announcements" doc:"the route that each witness announces for this address. The state 'current' means that the witness serves the address as expected"`
 }
 
 // RoutingSummary counts the BGP sessions and the service addresses that the caller may read.

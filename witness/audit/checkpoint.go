@@ -192,13 +192,13 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		return
 	case old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"this witness cannot sign the audit log. The limit of %d witnesses with a signing key is reached. "+
+			"this witness cannot register a signing key. The limit of %d witnesses with a signing key is reached. "+
 				"Removed witnesses still count toward this limit. "+
 				"Keep at least one witness running that already has a key, so that the log is still signed", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot publish the audit signing key, because the witness name is invalid")
+			"cannot publish the audit signing key, because this witness's name is empty or too long")
 		return
 	case activeKey != nil && activeKey.PublicKey == cmd.PublicKey:
 		return
@@ -251,7 +251,7 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	usesActiveKey := activeKey != nil && activeKey.ID == checkpoint.KeyID
 	isThisCluster := checkpoint.ClusterID == fmt.Sprintf("%016x", tx.State.ClusterID)
 	if !usesActiveKey || !isThisCluster || len(checkpoint.HeadHash) != 2*sha256.Size {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness's signature of the audit log was rejected. "+
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the witness cluster rejected this witness's signature. "+
 			"The signature was made with an inactive key, belongs to another witness cluster, or is malformed")
 		return
 	}

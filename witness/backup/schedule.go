@@ -55,7 +55,7 @@ type stateVersion struct {
 type Status struct {
 	Dir          string    `json:"dir,omitempty"`
 	Copies       int       `json:"copies"`
-	LastUpToDate time.Time `json:"last,omitzero" doc:"when the newest backup was created, or last found to match the witnesses' current data"`
+	LastUpToDate time.Time `json:"last,omitzero" doc:"the last time at which the newest backup was known to be up to date"`
 	Overdue      bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	LastError    string    `json:"fault,omitempty" doc:"why the last backup attempt failed"`
 }

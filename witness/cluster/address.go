@@ -122,11 +122,11 @@ func (w *RemediationBuilder) adviseActualHost() bool {
 		return false
 	}
 	w.AddIneligible(&MemberSpec{Name: c.Primary, Host: c.PrimaryHost},
-		"ran on "+actual+" instead of its configured host")
+		"is configured with the wrong host. It actually ran on "+actual)
 	w.AddStep("power off the host on which the primary actually runs:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.AddStep(fmt.Sprintf("then verify that no primary runs on %s, "+
-		"and confirm this to the witnesses:", c.PrimaryHost), "",
+	w.AddStep(fmt.Sprintf("the failover also waits for the configured host %s. "+
+		"Verify that no primary runs there, and then confirm this to the witnesses:", c.PrimaryHost), "",
 		"witnessctl fence confirm-off "+c.PrimaryHost+" --reason 'verified that it runs no primary'")
 	return true
 }

@@ -195,7 +195,7 @@ func (s *Registry) ActivePrimaryHost(cluster, member string) (host string, err e
 	}
 	if s.PendingPowerOff(spec.Host) != nil {
 		return "", entry.Refusedf("token.fencing",
-			"member %s gets no epoch token, because its host %s is being fenced", member, spec.Host)
+			"cannot issue an epoch token to member %s, because its host %s is being fenced", member, spec.Host)
 	}
 	return spec.Host, nil
 }

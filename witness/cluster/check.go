@@ -16,7 +16,8 @@ func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 	if decision.Cluster != "" {
 		if c = s.Cluster(decision.Cluster); c == nil {
 			return entry.Errorf(entry.CodeConflict,
-				"a planned action was not started, because cluster %s is not configured", decision.Cluster)
+				"the witnesses discarded a decision of the Raft leader, because cluster %s is not configured",
+				decision.Cluster)
 		}
 		// This is a compare-and-swap. The cluster's version increases whenever an input of the
 		// decision rules changes.
@@ -62,8 +63,8 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"the request cannot be merged with the identical power action %s. That action has "+
-					"already ended",
+				"the request will be evaluated again. It was going to wait for power action %s, "+
+					"but that action has already ended",
 				decision.JoinAction)
 		}
 	}
@@ -112,10 +113,10 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
 	case decision.AwaitApproval && !s.needsApproval(r):
-		return entry.Unsafef("request %d needs no approval, so the witnesses will not wait for one. "+
-			"No action is needed", decision.Request)
+		return entry.Unsafef("request %d was about to be held for approval, but needs no approval", decision.Request)
 	case startsAction && s.needsApproval(r):
-		return entry.Unsafef("request %d needs approval from a second user", decision.Request)
+		return entry.Unsafef("request %d cannot start yet, because it needs approval from a second user",
+			decision.Request)
 	case (startsAction || decision.JoinAction != "") && needsVote:
 		if ok, finding := checkRequesterVote(s, r); !ok {
 			return entry.Unsafef("%s", finding.Text)
@@ -159,7 +160,8 @@ func checkPowerOn(s *Registry, decision *Decision, planned *PlannedAction) *entr
 			return err
 		}
 	} else if !isRequested(s, decision, planned) {
-		return entry.Unsafef("the power-on was not started, because the request asks for a different action or host")
+		return entry.Unsafef("internal error: the planned power-on does not match what was requested. " +
+			"Report this as a bug")
 	}
 	if planned.RevokeLease {
 		return entry.Unsafef("internal error: the witnesses discarded a power-on that would also have revoked the " +
@@ -185,8 +187,8 @@ func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			return nil
 		}
 	}
-	return entry.Unsafef("the switchover was not started. Either it was not requested, " +
-		"the cluster has no running primary, or a failover or another switchover is in progress")
+	return entry.Unsafef("the switchover was not started. A switchover requires an open request and a running " +
+		"primary, with no failover or other switchover in progress")
 }
 
 // isRequested reports whether an action matches the request of its decision. That request must be
@@ -233,8 +235,7 @@ func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *Planned
 	}
 	if decision.Request != 0 {
 		if planned.RevokeLease || !isRequested(s, decision, planned) {
-			return entry.Unsafef("the power-off was not started, because request %d asks for a different "+
-				"action or host",
+			return entry.Unsafef("a planned power-off was discarded, because it is not the next step of request %d",
 				decision.Request)
 		}
 		// The Raft leader has evaluated the other rules, which the request may override.

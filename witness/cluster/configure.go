@@ -161,7 +161,8 @@ func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
 		if h := tx.State.Host(host); h.Fenced && (h.IsBlocklisted() || !tx.isLeaseNewerThanFence(host, leader.Lease)) {
 			return entry.Refusedf("config.fenced-primary",
 				"cannot enable fencing for cluster %s yet. Its leader key names %s as the primary, "+
-					"but that member's host %s is fenced. Wait until the leader key has expired",
+					"but that member's host %s is still recorded as fenced. "+
+					"A fenced host must not run the primary. Wait until the leader key has expired",
 				spec.Name, textutil.ToValidUTF8(leader.Value), host)
 		}
 		if other, shared := clusterByLease[leader.Lease]; shared {

@@ -83,7 +83,7 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			fix := fmt.Sprintf("to rely on %s, make sure that it is set up. "+
 				"Then add `%s` to `accepted_evidence` in the configuration of cluster %s", safeguard, e.Kind, c.Name)
 			if e.Enabled {
-				fix = fmt.Sprintf("%s is already on, but cluster %s is configured not to rely on it. "+
+				fix = fmt.Sprintf("%s is already on, but cluster %s does not accept it in place of fencing. "+
 					"To make future failovers automatic, add `%s` to the cluster's `accepted_evidence`",
 					safeguard, c.Name, e.Kind)
 			}
@@ -224,7 +224,7 @@ func (j *Evaluator) ExplainEvidence() (ready *EvidenceStatus) {
 // ProposeRelease proposes to release the primary on the given evidence.
 func (j *Evaluator) ProposeRelease(e *EvidenceStatus) {
 	c, rule := j.Cluster, EvidenceRule(e.Kind)
-	j.Conclude(rule, "%s is failing over without waiting for %s to be fenced. Reason: %s",
+	j.Conclude(rule, "%s is failing over without waiting for %s to be fenced. This is allowed because %s",
 		c.Name, c.PrimaryHost, e.Reason)
 	j.Propose(rule, j.Verdict.Summary, PlannedAction{
 		Kind:     ActionRelease,
@@ -247,11 +247,12 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 	e, holds := s.EvidenceOf(c, planned.Evidence)
 	switch {
 	case !holds:
-		return entry.Unsafef("the failover cannot continue without fencing. The safeguard %q does not guarantee that "+
+		return entry.Unsafef("the failover cannot continue without fencing. The safeguard %q does not currently "+
+			"guarantee that "+
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafef("the failover has to wait another %s. The old primary of %s may accept writes until the "+
-			"safeguard %q takes effect",
+		return entry.Unsafef("the failover has to wait another %s. The old primary of %s may accept writes until "+
+			"then, despite the safeguard %q",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
@@ -261,15 +262,17 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 // unreachable and that synchronous replication will allow a failover at once.
 func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	if c == nil || c.LacksLivePrimary() {
-		return entry.Unsafef("fast failover does not apply, because the primary has no valid lease left to revoke")
+		return entry.Unsafef("there is no need to revoke the primary's lease early, because the lease has " +
+			"already ended")
 	}
 	if !s.UsesFastFailover(c.Spec) {
-		return entry.Unsafef("fast failover cannot start, because it is disabled for cluster %s", c.Name)
+		return entry.Unsafef("a failover of %s must wait for the lease to expire, because fast failover is "+
+			"disabled", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
-		return entry.Unsafef("fast failover cannot start, because %s may still be up. Two signs of a failure are "+
-			"required. One is that two witnesses cannot reach the host. "+
-			"The other is a lost connection or a missed lease renewal", c.PrimaryHost)
+		return entry.Unsafef("the primary keeps its lease for now, because %s may still be up. "+
+			"Fast failover requires that two witnesses cannot reach the host. "+
+			"The primary must also have disconnected from the witnesses or missed a lease renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

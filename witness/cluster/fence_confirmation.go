@@ -149,7 +149,7 @@ func (s *Registry) describePrimaryRisk(host string) message.Message {
 // not another machine.
 func (s *Registry) CheckDevicesTested(host string) (bool, health.Finding) {
 	ok := s.IsFencingTested(host)
-	text := "the fence device of " + host + " has been tested"
+	text := "the fence device of " + host + " has passed a fencing test"
 	if s.HostSpec(host).HasOnlyStorageDevice(s.Config) {
 		text = host + " can be fenced only through the Ceph blocklist, which leaves the host running"
 	} else if !ok {
@@ -220,7 +220,8 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 	}
 	if isPrimary(next) {
 		step.Text = "in a maintenance window, move the resources off " + next.Host +
-			". Then power-cycle the host to test its fence device:"
+			". Then power-cycle the host to test its fence device. The override is needed even for a node " +
+			"without resources:"
 		step.Command += " --override fence.primary"
 	}
 	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within

@@ -168,12 +168,12 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 		return item, subject + " is not confirmed off. " +
 			"The witnesses are checking whether its fence device is reachable again"
 	case !bootGraceEnded:
-		return nil, fmt.Sprintf("%s has %s to boot and rejoin. "+
+		return nil, fmt.Sprintf("%s has %s to boot and rejoin before fencing is retried. "+
 			"Its fence device is reachable again, so the host may be starting", subject, BootGrace)
 	}
 	item.DeferIf = DeferIfHostAnswers
 	return item, subject + " will be fenced unless it responds. " +
-		"Its fence device is reachable again, but the member has not rejoined in time"
+		"An earlier fencing attempt was postponed to let the host boot, but the member has not rejoined"
 }
 
 // checkFormerFencePossible returns an error that describes what prevents a power-off of a former
@@ -191,12 +191,12 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 	case c.Settings.Pause:
 		return errors.New("the cluster is in maintenance mode")
 	case c.Primary == "" && !slices.ContainsFunc(c.Members, canSucceed):
-		return errors.New("no other member can be promoted")
+		return errors.New("fencing waits until another member is able to take over")
 	case s.findClusterOnHost(former.Host, servesOther) != nil:
-		return errors.New("its host runs the primary of another cluster")
+		return errors.New("fencing is blocked as long as its host runs the primary of another cluster")
 	case v.Now < former.LeaseEnd && !s.IsFencingTested(former.Host):
 		return errors.New(
-			"its fence device is untested, so fencing waits until the former primary's lease has expired",
+			"its lease has not expired, and only a tested fence device may be used before then",
 		)
 	case v.Now < former.RetryAt:
 		return fmt.Errorf("the next fencing attempt is in %s", former.RetryAt.Sub(v.Now).Round(time.Second))
@@ -219,8 +219,8 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 // few hosts of the cluster running. It runs inside Apply.
 func checkFormerFence(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error {
 	if planned.RevokeLease {
-		return entry.Unsafef("the power-off was refused. It would revoke a lease, "+
-			"but the former primary on %s has no lease to revoke", planned.Host)
+		return entry.Unsafef("internal error: the former primary on %s has no lease to revoke. "+
+			"Report this as a bug", planned.Host)
 	}
 	if ok, finding := CheckBlastRadius(s, c, planned.Host); !ok && planned.Replaces == "" {
 		return entry.Unsafef("%s", finding.Text)

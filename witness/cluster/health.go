@@ -91,9 +91,9 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 	}
 	switch {
 	case !rightHost:
-		return unavailable(health.CauseWrongHost, "in the configuration, set each member's `host` to the host on "+
-			"which it runs",
-			"The primary is not on its configured host: %s", wrongHost.Text)
+		return unavailable(health.CauseWrongHost, "in the configuration, set the primary's `host` to the host on "+
+			"which it runs. Check the other members too",
+			"The configured host seems to be wrong: %s", wrongHost.Text)
 	case !hasDevice:
 		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrDefault(name, c.Primary),
 			"The primary's host %s", noDevice.Text)
@@ -170,8 +170,8 @@ func (w *RemediationBuilder) AddConfirmOffStep(name string) {
 		return
 	}
 	if w.State.IgnoresWatchdog(w.Cluster, name) {
-		w.AddStep(DescribeIgnoredWatchdog(name)+". To avoid this manual step next time, "+
-			"choose one of the options in docs/guides/virtual-machines.md", "", "")
+		w.AddStep(DescribeIgnoredWatchdog(name)+". To make future failovers automatic, choose one of the options "+
+			"in docs/guides/virtual-machines.md", "", "")
 		return
 	}
 	evidence := "a watchdog"

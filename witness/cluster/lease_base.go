@@ -82,14 +82,14 @@ func (LeaseBase) CheckFence(s *Registry, c *Cluster, decision *Decision, planned
 	}
 	switch {
 	case c.PrimaryHost != planned.Host:
-		return entry.Unsafef("%s does not run the primary of %s", planned.Host, c.Name)
+		return entry.Unsafef("%s will not be fenced, because it does not run the primary of %s", planned.Host, c.Name)
 	case c.PendingFence != nil:
 		return nil
 	case !planned.RevokeLease || !s.UsesFastFailover(c.Spec) || c.Settings.Pause:
 		return entry.Unsafef("primary %s will not be fenced, because its lease is still valid", c.Primary)
 	case !hasTwoFailureSignals(s, c):
-		return entry.Unsafef("fast failover requires two independent signals that %s is down. "+
-			"Examples are an unreachable host and an overdue lease renewal", planned.Host)
+		return entry.Unsafef("%s will not be fenced yet. Fast failover requires two independent signals that the "+
+			"host is down, such as an unreachable host and an overdue lease renewal", planned.Host)
 	}
 	return nil
 }
@@ -119,7 +119,7 @@ func (LeaseBase) CheckFenceNeeded(*Cluster, string) error { return nil }
 func (LeaseBase) EvaluatePowerOff(q *RequestEvaluator, c *Cluster, member string) bool {
 	host := q.Request.Host
 	isLivePrimary := c.Primary == member && c.PendingFence == nil
-	text := fmt.Sprintf("%s runs %s, which is not an active primary of %s", host, member, c.Name)
+	text := fmt.Sprintf("%s runs %s, which does not hold the primary's lease of %s", host, member, c.Name)
 	if isLivePrimary {
 		text = fmt.Sprintf("powering off %[1]s would cause an outage. "+
 			"It runs %[2]s, which is the primary of %[3]s and has a valid lease", host, member, c.Name)

@@ -157,11 +157,13 @@ func CheckBlastRadius(s *Registry, c *Cluster, host string) (bool, health.Findin
 func FormatBlastRadius(ok bool, c *Cluster, host string, off int) string {
 	total := len(c.Spec.Members)
 	if c.Spec.DataOnCeph != "" {
-		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s unfenced. At least half must remain unfenced",
-			host, total-off-1, total, c.Name)
+		return fmt.Sprintf("fencing %s would bring the number of fenced hosts of %[4]s to %[2]d of %[3]d. "+
+			"At most half may be fenced",
+			host, off+1, total, c.Name)
 	}
 	if ok {
-		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s powered on", host, total-off-1, total, c.Name)
+		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s powered on, which is enough", host,
+			total-off-1, total, c.Name)
 	}
 	return fmt.Sprintf("fencing %s would leave only %d of %d hosts of %s powered on. At least half must stay on",
 		host, total-off-1, total, c.Name)

@@ -116,8 +116,8 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 			l.CurrentState = u.Leader + " is primary, and the cluster is not in Quorate's configuration yet"
 			l.Add(host.LossVote,
 				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
-					"Patroni's credential has only the role cluster:%[1]s, "+
-					"but the new cluster requires the role cluster:%[2]s. Grant that role first, "+
+					"Patroni's credential has only the role cluster:%[1]s, which matches its `scope`. "+
+					"Under the name %[2]s, the cluster requires the role cluster:%[2]s. Grant that role first, "+
 					"or use %[1]s as the cluster's name", u.Scope, c.Name)
 		}
 	}

@@ -97,7 +97,7 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Reason == assessments[1].Reason
 	switch {
 	case isHostAndBMC && assessments[2].lacksSuccessor:
-		worst.Reason += ". A site failure would leave no member to promote"
+		worst.Reason += ". A failure of the primary's whole site would leave no member to promote"
 	case isHostAndBMC && outlook.Site == health.OutcomeManual:
 		worst.Reason += ". A site failure would also need a manual failover"
 	}
@@ -175,9 +175,10 @@ func (v View) AssessFailure(c *Cluster, failure *Failure, evidence []EvidenceSta
 	}
 	if failure.LosesQuorum(v.Presence) {
 		fix := "keep a majority of the witnesses running outside site " + failure.Site +
-			". A small third site is enough"
+			". For example, run one witness at each of three sites"
 		if failure.IsVM {
-			fix = "move the witnesses away from " + failure.DescribeHypervisor()
+			fix = "move witnesses away from " + failure.DescribeHypervisor() + ", so that a majority survives its " +
+				"failure"
 		}
 		return Assessment{
 			Outcome: health.OutcomeManual,
@@ -280,7 +281,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		}
 		assessment.Cause = health.CauseAssumed
 		assessment.Reason = "a failover risks split-brain if fencing fails. " +
-			"A replica would then be promoted without confirmation that the primary has stopped"
+			"The cluster is configured to promote a replica anyway, without confirmation that the " +
+			"primary has stopped"
 		if !assumed {
 			assessment.Reason = "a failover risks split-brain if fencing fails. " +
 				"The failover would then rely on the watchdog of a VM, which does not fire while the VM is paused"
@@ -297,7 +299,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.NextSteps = []api.Remedy{
 			{
 				Text: "on every member, allow the witnesses to call GET /patroni without a client certificate. " +
-					"Alternatively, set up a watchdog",
+					"Alternatively, set up a watchdog, so that a failover does not depend on that call",
 			},
 		}
 		return assessment
@@ -327,8 +329,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case canPowerOff && level.Evidence == host.EvidenceStorage:
 		if !verified && !level.Tested {
 			assessment.Cause = health.CauseUntestedDevice
-			assessment.Reason = fmt.Sprintf("%s would be handled by an untested Ceph device. "+
-				"That fence device might add the wrong addresses to the Ceph blocklist", failure)
+			assessment.Reason = fmt.Sprintf("%s would rely on untested Ceph fencing. The fence device might add the "+
+				"wrong addresses to the Ceph blocklist", failure)
 			assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
 				Text: "test the storage fence of " + failure.Host + " as described in docs/guides/ceph-fencing.md",
 			})
@@ -422,7 +424,8 @@ func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 		case e.Available || e.Kind == host.EvidenceAssumed:
 		case len(e.NextSteps) == 0:
 			fix = append(fix, api.Remedy{
-				Text: fmt.Sprintf("a failover cannot rely on %s at the moment: %s", DescribeEvidence(e.Kind), e.Reason),
+				Text: fmt.Sprintf("check why %s cannot replace fencing at the moment. Details: %s",
+					DescribeEvidence(e.Kind), e.Reason),
 			})
 		default:
 			fix = append(fix, e.NextSteps...)

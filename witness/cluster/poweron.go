@@ -134,13 +134,14 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	}
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{
-			rule:   rulePowerOnPolicy,
-			reason: "the witnesses did not schedule an automatic power-on when the host was fenced",
+			rule: rulePowerOnPolicy,
+			reason: "the witnesses did not schedule an automatic power-on when the host was fenced. " +
+				"To power it on, use `witnessctl fence on`",
 		}
 	}
 	for c := range s.MembersOnHost(name) {
 		if !hasPromotedPrimary(c, name) {
-			reason := "no new primary of " + c.Name + " has completed its promotion yet"
+			reason := "a new primary of " + c.Name + " must first complete its promotion"
 			return &powerOnBlocker{rule: rulePowerOnSuccessor, reason: reason, temporary: true}
 		}
 	}
@@ -171,14 +172,13 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	switch {
 	case state.LastSuccess != 0 && now.Sub(state.LastSuccess) < window:
 		blocker.rule = rulePowerOnRate
-		blocker.reason = fmt.Sprintf("it was already powered on automatically, "+
-			"and the limit is once in %s (`fence_window`)", window)
+		blocker.reason = fmt.Sprintf("%s must pass since its last automatic power-on (`fence_window`)", window)
 	case now >= state.NotBefore:
 		return nil
 	case state.Attempts == 0:
 		blocker.reason = fmt.Sprintf("a fenced host stays off for at least %s", minOffTime)
 	default:
-		blocker.reason = fmt.Sprintf("attempt %d of %d failed. Last error: %s",
+		blocker.reason = fmt.Sprintf("attempt %d of %d failed and will be retried. Last error: %s",
 			state.Attempts, maxPowerOnAttempts, state.LastError)
 	}
 	return blocker
@@ -240,7 +240,7 @@ func (v View) decidePowerOn(name string) *Decision {
 // refuses the power-on unless the host is fenced and the power-on is safe and due.
 func checkAutoPowerOn(s *Registry, planned *PlannedAction) *entry.Error {
 	if !s.Host(planned.Host).Fenced {
-		return entry.Unsafef("the automatic power-on was skipped, because the host is not fenced")
+		return entry.Unsafef("the automatic power-on of %s was skipped, because the host is not fenced", planned.Host)
 	}
 	if blocker := s.checkPowerOnDue(planned.Host, s.Now); blocker != nil {
 		return entry.Unsafef("%s", blocker.toFinding(planned.Host).Text)

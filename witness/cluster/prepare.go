@@ -48,7 +48,7 @@ func (tx Tx) applyPrepareCluster(cmd PrepareCluster) {
 	case old == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", cmd.Cluster)
 	case cmd.State != entry.OverridePrepare && cmd.State != entry.OverrideClear:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the requested state must be `prepare` or `clear`, not %q", cmd.State)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the field `state` must be `prepare` or `clear`, not %q", cmd.State)
 	case cmd.Duration < 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the duration must not be negative")
 	case strings.TrimSpace(cmd.Reason) == "" || strings.TrimSpace(cmd.By) == "":

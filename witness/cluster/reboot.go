@@ -34,9 +34,9 @@ func (q *RequestEvaluator) evaluateReboot() {
 	}
 	// A reboot leaves a storage fence in place, and closes the old connections to the storage.
 	isFenced := q.State.Host(name).Fenced && !q.State.Host(name).IsStorageFenced()
-	text := name + " is not fenced, so it may be rebooted"
+	text := name + " is not fenced, so it does not have to stay off"
 	if q.State.Host(name).IsStorageFenced() {
-		text = name + " may be rebooted, because it is fenced only through the Ceph blocklist"
+		text = name + " is fenced only through the Ceph blocklist, and a reboot does not remove it from that list"
 	}
 	if isFenced {
 		text = name + " is fenced and is meant to stay off, so it cannot be rebooted. " +

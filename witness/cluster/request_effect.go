@@ -142,7 +142,8 @@ func (tx Tx) applyStartAction(cmd StartAction) {
 	tx.withdrawUnstartable(cmd.Action)
 	act := tx.State.Action(cmd.Action)
 	if act == nil || act.Outcome != OutcomePending {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the power action %s is no longer pending", cmd.Action)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot start the power action %s, because it has already "+
+			"finished or was canceled", cmd.Action)
 		return
 	}
 	started := *act

@@ -246,9 +246,9 @@ func (q *RequestEvaluator) evaluateFenceOn() {
 // Such a host must not be powered on.
 func checkNoFailoverWaiting(s *Registry, host string) (bool, health.Finding) {
 	c := s.clusterAwaitingFence(host)
-	text := "no failover is waiting for confirmation that " + host + " is off"
+	text := "powering on " + host + " does not interfere with a failover"
 	if placement, ok := s.Placements[host]; ok {
-		text = placement.Cluster + " is not waiting for confirmation that " + host + " is off"
+		text = "powering on " + host + " does not interfere with a failover of " + placement.Cluster
 	}
 	if c != nil {
 		text = fmt.Sprintf("the failover of %s is waiting for confirmation that %s is off. "+

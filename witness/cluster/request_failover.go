@@ -25,7 +25,7 @@ func (q *RequestEvaluator) leadsToFailover() bool {
 		return true
 	}
 	if err := q.View.checkFailoverTarget(*target, q.Request.Host); err != nil {
-		text := fmt.Sprintf("the failover was refused, and %s was not fenced: %v", q.Request.Host, err)
+		text := fmt.Sprintf("the failover was refused, and %s was not fenced. Cause: %v", q.Request.Host, err)
 		return q.Require(false, health.Finding{Rule: RuleFailoverTarget, Verdict: health.No, Text: text})
 	}
 	// A primary that calls from another host would survive the power-off of its configured host.
@@ -43,7 +43,7 @@ func (v View) checkFailoverTarget(target FailoverTarget, hostName string) error 
 	}
 	for other := range v.State.MembersOnHost(hostName) {
 		if other.Name != c.Name && v.State.PreconditionOf(other, hostName).Role == RolePrimary {
-			return fmt.Errorf("%s also runs the primary of another cluster (%s). "+
+			return fmt.Errorf("%s also runs the primary of another cluster (%s), which fencing would stop. "+
 				"Switch that cluster over to another host first", hostName, other.Name)
 		}
 	}

@@ -78,9 +78,9 @@ func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
 	if i < 0 {
 		return &entry.Error{
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
-			Msg: "the request was refused, because you have sent too many Idempotency-Key headers in 24 hours. Try " +
-				"again later, or send the key in the `key` field of the request body, " +
-				"where this limit does not apply. That key must be unique among all clients of the cluster",
+			Msg: "the request was refused, because you have sent too many Idempotency-Key headers in 24 hours. " +
+				"Try again later, or use the `key` field of the request body instead of the header. " +
+				"The limit does not apply there. Choose a `key` that no other client uses",
 		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)

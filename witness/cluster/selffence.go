@@ -23,7 +23,8 @@ func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *Plann
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok || c.Spec.Member(planned.Member) == nil {
-		return entry.Unsafef("cluster %s has no member %q that can fence itself", c.Name, planned.Member)
+		return entry.Unsafef("cannot record that %q has fenced itself. Cluster %s has no such member, or does not "+
+			"support self-fencing", planned.Member, c.Name)
 	}
 	return kind.CheckSelfFenced(s, c, planned.Member)
 }

@@ -111,7 +111,7 @@ func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 					"`fence_window` and `accepted_evidence`",
 					other.Name, c.Name, m.Host)
 			case len(before) == maxClustersPerHost:
-				v.Add(at, "host %q belongs to more than %d lease clusters", m.Host, maxClustersPerHost)
+				v.Add(at, "host %q belongs to too many clusters. The limit is %d", m.Host, maxClustersPerHost)
 			}
 		}
 	}

@@ -43,12 +43,14 @@ func (a *Action) inheritAttempts(replaced *Action) {
 // has become a primary since.
 func (s *Registry) checkMayRepeat(action *Action) error {
 	if s.hasReconnectedSince(action) || s.Host(action.Host).SignOfLifeIndex > action.Index {
-		return fmt.Errorf("%s seems to have restarted while it was being powered off", action.Host)
+		return fmt.Errorf("the power-off was not retried, because %s seems to have restarted and may be running",
+			action.Host)
 	}
 	for id := range s.openRequests.All() {
 		r := s.Request(id)
 		if r.Kind == RequestFenceOn && r.Host == action.Host {
-			return fmt.Errorf("%s has requested a power-on of %s", r.By, action.Host)
+			return fmt.Errorf("the power-off was not retried, because %s has requested a power-on of %s", r.By,
+				action.Host)
 		}
 		if id != action.Request {
 			continue
@@ -56,8 +58,8 @@ func (s *Registry) checkMayRepeat(action *Action) error {
 		for _, now := range s.currentPreconditions(r) {
 			wasPrimary := func(was Precondition) bool { return was.Cluster == now.Cluster && was.Role == RolePrimary }
 			if now.Role == RolePrimary && !slices.ContainsFunc(r.Preconditions, wasPrimary) {
-				return fmt.Errorf("%s became the primary of %s while the host was being powered "+
-					"off", action.Host, now.Cluster)
+				return fmt.Errorf("the power-off was not retried, because %s became the primary of %s in the "+
+					"meantime", action.Host, now.Cluster)
 			}
 		}
 	}

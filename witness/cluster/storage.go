@@ -28,8 +28,8 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 			"The setting requires a Patroni or lease cluster with `fencing: required`", spec.Name)
 	}
 	if slices.Contains(spec.AcceptedEvidence, host.EvidenceStorage) && spec.DataOnCeph == "" {
-		v.Add(path+".accepted_evidence", "cluster %q lists `storage` in `accepted_evidence`, "+
-			"which requires the setting `data_on_ceph`",
+		v.Add(path+".accepted_evidence", "cluster %q lists `storage` in `accepted_evidence`, but has no "+
+			"`data_on_ceph`. If all its data is on Ceph, set `data_on_ceph` to the `fsid` of that Ceph cluster",
 			spec.Name)
 	}
 	for i, m := range spec.Members {
@@ -40,9 +40,10 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 			v.Add(at, "the Ceph device %q cannot fence a member of cluster %q. Ceph fencing requires a Patroni or "+
 				"lease cluster with `fencing: required`. Remove the device from host %q", d.Name, spec.Name, m.Host)
 		case !d.IsForCeph(spec.DataOnCeph):
-			v.Add(at, "the Ceph device %q may not stop the writes of cluster %q. The device only blocks access to "+
-				"Ceph, and leaves host %q running. If all data of the cluster is on that Ceph cluster, set "+
-				"`data_on_ceph` to the `fsid` of the device. "+
+			v.Add(at, "the Ceph device %q might fail to stop the writes of cluster %q. "+
+				"The device only blocks access to "+
+				"Ceph, and leaves host %q running. If the members keep all their data in the Ceph cluster that the "+
+				"device controls, copy the device's `fsid` setting to `data_on_ceph`. "+
 				"Otherwise remove the device from the host", d.Name, spec.Name, m.Host)
 		case !spec.AcceptsEvidence(host.EvidenceStorage):
 			v.Add(at, "cluster %q is not configured to rely on fencing by the Ceph device %q. "+
@@ -63,7 +64,8 @@ func (s *Registry) checkStorageDevicesKept(next Config) *entry.Error {
 		if s.hasPendingStorageAction(name) || (h.IsBlocklisted() && next.Host(name) != nil) {
 			return entry.Refusedf("config.storage-fenced",
 				"cannot remove the Ceph device %[1]s, or change its `fsid` or `addresses`. "+
-					"Host %[2]s may be on the blocklist. First run `witnessctl fence unblock %[2]s`", d.Name, name)
+					"Host %[2]s may be on the blocklist, and unblocking it requires the current settings. "+
+					"First run `witnessctl fence unblock %[2]s`", d.Name, name)
 		}
 	}
 	return nil

@@ -47,8 +47,8 @@ func (q *RequestEvaluator) evaluateUnblock() {
 		return
 	}
 	if c := s.clusterAwaitingFence(name); c != nil {
-		q.Decide("unfence.failover-in-progress", fmt.Sprintf("%s cannot be unblocked yet. The failover of %s "+
-			"is waiting for it to be fenced", name, c.Name)).Refuse = true
+		q.Decide("unfence.failover-in-progress", fmt.Sprintf("%s cannot be removed from the Ceph blocklist yet. "+
+			"The failover of %s is waiting for confirmation that the host is fenced", name, c.Name)).Refuse = true
 		return
 	}
 	if !q.Require(checkFormerPrimariesStopped(s, name)) || !q.RequireApproval() {
@@ -84,10 +84,12 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 // Invariant: only a request lifts a storage fence. A former primary could otherwise write again.
 func checkUnblock(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
 	if decision.Request == 0 || !isRequested(s, decision, planned) || planned.RevokeLease {
-		return entry.Unsafef("%s stays on the Ceph blocklist, because its removal was not requested", planned.Host)
+		return entry.Unsafef("the decision to remove %s from the Ceph blocklist was rejected, because it matches no "+
+			"request", planned.Host)
 	}
 	if s.clusterAwaitingFence(planned.Host) != nil {
-		return entry.Unsafef("cannot unblock %s yet. A failover is waiting for it to be fenced", planned.Host)
+		return entry.Unsafef("cannot remove %s from the Ceph blocklist yet. A failover is waiting for confirmation "+
+			"that the host is fenced", planned.Host)
 	}
 	if ok, f := checkFormerPrimariesStopped(s, planned.Host); !ok && !s.Request(decision.Request).Overrides(f.Rule) {
 		return entry.Unsafef("%s", f.Text)
@@ -118,7 +120,8 @@ func (tx Tx) liftStorageFence(name string) {
 func BlocklistSteps(h *host.HostState) (steps []api.Remedy) {
 	if h.HasLostStorageFence() {
 		steps = append(steps, api.Remedy{
-			Text:    "first, if the service on " + h.Name + " may still be running, fence the host again now:",
+			Text: "first, if the service on " + h.Name + " may still be running, put the host back on the Ceph " +
+				"blocklist now:",
 			Command: "witnessctl fence off " + h.Name + " --allow-storage --reason 'its blocklist entry is missing'",
 		})
 	}

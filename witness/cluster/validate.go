@@ -32,7 +32,8 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 		replicas := spec.ReplicaDNSPolicy
 		if replicas.WhenEmpty == "last-good" {
 			v.Add(path+".replica_dns_policy.when_empty",
-				"`last-good` is not supported for replicas. Use `fixed` instead, and list only servers on which "+
+				"`replica_dns_policy` does not support `when_empty: last-good`. Use `when_empty: fixed` instead. "+
+					"Under `fixed`, list only the addresses of servers on which "+
 					"stale reads are acceptable")
 			replicas.WhenEmpty = ""
 		}
@@ -91,7 +92,7 @@ func ValidatePrefix(v *host.Validator, path string, spec *ClusterSpec) {
 	if strings.Contains(spec.Scope, "/") || hasBadSegment {
 		advice := "The prefix must not contain `//`, `/./` or `/../`. Check `namespace` and `scope`"
 		if strings.Contains(spec.Scope, "/") {
-			advice = "`scope` must not contain a slash"
+			advice = fmt.Sprintf("`scope` must not contain a slash, but is %q", spec.Scope)
 		}
 		v.Add(path+".scope", "cluster %q has the invalid etcd key prefix %s. %s", spec.Name, prefix, advice)
 		return
@@ -211,9 +212,9 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 			spec.Name, host.EvidenceSelfFenced)
 	case !byPowerOff:
 		v.Add(path+".accepted_evidence",
-			"with these settings, every failover of cluster %q needs an operator's confirmation. "+
+			"with this `accepted_evidence`, every failover of cluster %q needs an operator's confirmation. "+
 				"To fail over automatically after a fence device powers the primary off, "+
-				"add `%s` or `%s` to `accepted_evidence`",
+				"add `%s` (the host is reported off) or `%s` (its power outlets are off)",
 			spec.Name, host.EvidenceObservedOff, host.EvidenceFeedsOff)
 	}
 }
@@ -223,7 +224,8 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	if spec.OnUnconfirmedFencing == "release-after" {
 		v.Add(path+".on_unconfirmed_fencing",
-			"`release-after` is not supported, because the old primary may still be running after the delay. To rely "+
+			"`on_unconfirmed_fencing: release-after` is not supported. Waiting for a fixed time does not prove that "+
+				"the old primary has stopped. To rely "+
 				"on a watchdog or synchronous replication, remove `on_unconfirmed_fencing`. To fail over without "+
 				"confirmation and accept the risk of split-brain, set `on_unconfirmed_fencing` to "+
 				"`%s`", UnconfirmedLeaseExpiry)

@@ -141,9 +141,9 @@ func ConfirmMove(o Options, by string, force bool) error {
 		return err
 	}
 	if _, needed := record.needsConfirmation(current); !needed && !force {
-		return errors.New("nothing was changed, because this witness has not moved. " +
-			"If the machine was cloned and you want to keep this copy, " +
-			"repeat the command here with --force and restart this witness. " +
+		return errors.New("nothing was changed, because this witness has not moved to another machine as far as it " +
+			"can detect. If two copies exist and you want to keep the one on this machine, repeat the command here " +
+			"with --force and restart this witness. " +
 			"The copy on the other machine then loses its vote")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})

@@ -19,8 +19,8 @@ func (n *Node) commitCheckpoints(lead *leadership, raftNode *raft.Raft, checkpoi
 	// There is no timeout, because the outcome must be known first: a renewal may only be
 	// acknowledged after a reset that follows this entry in the log.
 	if _, err := n.commitCommand(lead.ctx, lead, raftNode, cmd); err != nil {
-		n.opts.Log.Warn("a failover may be delayed if the Raft leader changes now. This witness could not save the "+
-			"remaining TTL of the leases",
+		n.opts.Log.Warn("cannot save the remaining lease TTLs. The next Raft leader may take longer to start a "+
+			"failover",
 			"leases", len(checkpoints), "err", err)
 		return
 	}

@@ -344,8 +344,8 @@ func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddre
 ) error {
 	if h.node.disputed.Load() {
 		return errors.New(
-			"this witness is not sending its data (a Raft snapshot) to other witnesses, as the data may be wrong. " +
-				"A majority of the witnesses must first confirm that the data is correct",
+			"the snapshot was not sent, because the witnesses disagree about their data. " +
+				"Sending resumes when a majority confirms that the data of this witness is correct",
 		)
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)

@@ -50,7 +50,8 @@ func (n *Node) raiseFeatureLevel(ctx context.Context) {
 		return
 	}
 	if _, err := n.ProposeLocal(ctx, entry.FeatureLevelCmd{Level: common}); err != nil {
-		n.opts.Log.Info("all witnesses are upgraded, but the new features cannot be enabled yet. This will be retried",
+		n.opts.Log.Info("all witnesses are upgraded, but the new features cannot be enabled yet. "+
+			"The witness retries automatically",
 			"level", common, "err", err)
 	}
 }

@@ -90,7 +90,7 @@ func (n *Node) handOverIfImpaired() {
 			n.handedOverAt = time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 			defer cancel()
-			message := "this witness is transferring the Raft leadership, because " + own.Text()
+			message := n.opts.Name + " is transferring the Raft leadership. " + own.Text()
 			err := n.transferLeadershipTo(ctx, n.runningRaft(), peer.Name)
 			n.opts.Log.Warn(message, "to", peer.Name, "err", err)
 			return
@@ -206,7 +206,7 @@ func diagnoseConnectionError(impairment *health.Impairment, peer *peerInfo, addr
 			"has expired or the clocks of the witnesses differ"
 	case reason == "unknown CA" || reason == "name mismatch" || reason == "invalid certificate":
 		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "is not trusted, because its certificate "+
-			"has the wrong CA, name or type"
+			"is from an unknown CA or is not valid for that witness"
 	case reason == "rejected by peer":
 		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "rejects the certificates of the other "+
 			"witnesses. The certificates may have expired, or its clock may be wrong"

@@ -206,7 +206,7 @@ func (n *Node) leadTerm(lead *leadership, raftNode *raft.Raft) {
 			break
 		}
 		n.opts.Log.Warn("this witness was elected Raft leader, but cannot commit its first log entry yet. "+
-			"It will retry", "term", lead.term, "err", err)
+			"It retries automatically", "term", lead.term, "err", err)
 		if !retry.Sleep(lead.ctx, 50*time.Millisecond) {
 			return
 		}

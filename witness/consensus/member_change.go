@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -351,7 +352,8 @@ func (n *Node) addNonvoter(ctx context.Context, lead *leadership, raftNode *raft
 				"It did not copy the Raft log in time. "+
 				"Check that it is running and reachable, and repeat the command", change.Name, change.Peer)
 			if err != nil {
-				text += ". The last attempt to contact it failed: " + err.Error()
+				text += ". The last attempt to contact it failed: " + strings.TrimPrefix(err.Error(),
+					errNotExecuted.Error()+": ")
 			}
 			return &entry.Error{Code: entry.CodeNoQuorum, Msg: text}
 		}

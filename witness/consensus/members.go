@@ -155,14 +155,24 @@ func (n *Node) transferLeadershipTo(ctx context.Context, raftNode *raft.Raft, na
 		lead.transferStarted.Store(true)
 	}
 	if name == "" {
-		return uncertainChangeError(n.awaitFuture(ctx, raftNode.LeadershipTransfer()))
+		return transferError(n.awaitFuture(ctx, raftNode.LeadershipTransfer()))
 	}
 	addr, ok := n.addressOf(name)
 	if !ok {
 		return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("there is no witness named %q", name)}
 	}
 	future := raftNode.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))
-	return uncertainChangeError(n.awaitFuture(ctx, future))
+	return transferError(n.awaitFuture(ctx, future))
+}
+
+// transferError converts an error from a leadership transfer into a no-quorum error, and returns
+// nil for nil.
+func transferError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return asNoQuorum(err, "the transfer of the Raft leadership was not confirmed. `witnessctl witness list` shows "+
+		"the current leader. Cause: %v", err)
 }
 
 // uncertainChangeError converts an error from a membership change into a no-quorum error, and

@@ -70,8 +70,9 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 	self.To, self.Probe = name, true
 	_, remote, err := p.exchangeHandshakes(c, kindRPC, self)
 	if err == nil && (remote.From != name || remote.Cluster != self.Cluster) {
-		err = fmt.Errorf("a different witness (%q of witness cluster %q) responds instead. Correct the address",
-			remote.From, remote.Cluster)
+		err = fmt.Errorf("a different witness (%q of witness cluster %q) responds at the new address. "+
+			"Correct the peer address of %s",
+			remote.From, remote.Cluster, name)
 	}
 	// A binding identifies the copy of a witness that may vote, and each confirmed move creates a
 	// higher one. A process with a superseded binding has been replaced.
@@ -80,8 +81,8 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = errors.New("the witness responds but cannot vote. " +
-			"It has halted or was replaced by another machine. Check the log of that witness")
+		err = errors.New("the witness at the new address cannot vote. It has suspended its work or was replaced by " +
+			"another machine. Check its log")
 	}
 	return remote.ProcessID, err
 }

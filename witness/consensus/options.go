@@ -154,7 +154,8 @@ func (o *Options) validate() error {
 		addError("the witness name %q must be 1 to 63 bytes long", o.Name)
 	}
 	if o.Listen == "" && o.Listener == nil {
-		addError("no peer address is configured. Set the address at which the other witnesses reach this witness")
+		addError("no peer address is configured. Set `peer.listen` to the address at which the other witnesses " +
+			"reach this witness")
 	}
 	hasAllStores := o.LogStore != nil && o.StableStore != nil && o.Snapshots != nil
 	if o.DataDir == "" && !hasAllStores {

@@ -229,8 +229,8 @@ func (n *Node) handlePropose(ctx context.Context, from string, req []byte) ([]by
 		entry.Skipped:
 		return nil, &entry.Error{
 			Code: entry.CodeRefused,
-			Msg: "another witness forwarded a command that only the Raft leader can propose: " +
-				witness.CommandName(cmd),
+			Msg: "internal error: another witness forwarded the leader-only command `" +
+				witness.CommandName(cmd) + "`. Report this as a bug",
 		}
 	}
 	if _, ok := cmd.(entry.Noop); ok {
@@ -309,7 +309,7 @@ func (n *Node) commitCommand(
 	}
 	return none, asNoQuorum(err,
 		"the request may or may not take effect, because no quorum of witnesses confirmed it. "+
-			"Check the result before you repeat the request. Cause: %v", err)
+			"If you sent the request, check the result before you repeat it. Cause: %v", err)
 }
 
 // enqueueCommand stamps a command with the cluster time and the wall time, and passes it to Raft.

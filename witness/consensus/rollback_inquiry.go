@@ -133,7 +133,8 @@ func (n *Node) recordRollback(expectedIndex, foundIndex uint64, evidence string)
 	n.opts.Log.Error("this witness was rolled back to an earlier state, for example by a restored VM snapshot. "+
 		"It will compare its Raft log with the other witnesses before it votes", "sign", evidence)
 	if err := record.save(); err != nil {
-		n.opts.Log.Error("cannot record on disk that this witness was rolled back to an earlier state. Check the disk",
+		n.opts.Log.Error("cannot record on disk that this witness is running from an old copy of its data. "+
+			"Check the disk",
 			"err", err)
 	}
 	// A running Raft has the term and the vote in memory, and cannot be made to read them again.
@@ -219,7 +220,7 @@ func (n *Node) detectRollback(from string, seen *lastSeen) {
 		n.noteDisplacement()
 	}
 	if contradiction != nil {
-		n.recordRollback(seen.Index, last, from+" reports that "+contradiction.Error())
+		n.recordRollback(seen.Index, last, from+" noticed that on "+n.opts.Name+", "+contradiction.Error())
 	}
 }
 
@@ -391,7 +392,7 @@ func (n *Node) handleRollbackInquiry(_ context.Context, from string, _ []byte) (
 	report := n.reportFor(from)
 	var err error
 	if report.Last, err = n.stores.readLogEnd(); err != nil {
-		return nil, fmt.Errorf("cannot read the end of the Raft log. Try again. Cause: %w", err)
+		return nil, fmt.Errorf("cannot read the end of the Raft log. Cause: %w", err)
 	}
 	n.guard.mu.Lock()
 	if floor := n.guard.record.VoteFloor; floor.compare(report.Last) > 0 {

@@ -21,7 +21,8 @@ import (
 // applies all entries before it starts, and has buffer space for only some of them.
 
 var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log " +
-	"entries. Restart this witness, so that it discards those entries and matches the other witnesses again. The " +
+	"entries. They may have been restored from snapshots, and have continued without those entries. " +
+	"Restart this witness, so that it discards the entries too and can rejoin the majority. The " +
 	"entries are saved in the file lost-*.jsonl in the data directory")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
@@ -122,7 +123,7 @@ func (n *Node) saveLostEntries(first, commitIndex uint64) error {
 	}
 	path := filepath.Join(n.opts.DataDir, fmt.Sprintf("lost-%d-%d.jsonl", first, last))
 	if err := atomicfile.Write(path, out.Bytes(), 0o600); err != nil {
-		return fmt.Errorf("cannot save Raft log entries %d to %d, which the other witnesses have lost: %w",
+		return fmt.Errorf("cannot save a copy of Raft log entries %d to %d, which the other witnesses have lost: %w",
 			first, last, err)
 	}
 	// The record is Resolved from the start, because this witness has forgotten nothing and need

@@ -59,8 +59,8 @@ func (n *Node) resolveRollback(inquiry *rollbackInquiry) error {
 		stable.Set(stableVoteFor, []byte("nobody")),
 	)
 	if err != nil {
-		return fmt.Errorf("this witness cannot resume voting after its rollback, "+
-			"because saving the Raft term failed. Check the disk. Cause: %w", err)
+		return fmt.Errorf("this witness cannot resume voting, because saving the Raft term failed. Check the disk. "+
+			"Cause: %w", err)
 	}
 	incident.Resolved = true
 	record.VoteFloor = floor
@@ -112,7 +112,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			n.guard.mu.Unlock()
 			if err != nil {
 				n.opts.Log.Warn(
-					"the event log may show the rollback of this witness twice, because a disk write failed",
+					"a disk write failed, so the event log may show an event about this witness twice. Check the disk",
 					"err", err,
 				)
 			}
@@ -128,8 +128,8 @@ func (n *Node) reportRollback(ctx context.Context) {
 // whether committed entries were lost.
 func (r *rollback) formatEvent(name string) string {
 	if r.SavedEntriesFile != "" {
-		return fmt.Sprintf("committed Raft log entries %d to %d are lost, because the other witnesses were rolled "+
-			"back. The changes recorded in those entries no longer apply. Witness %s saved the entries in %s",
+		return fmt.Sprintf("committed Raft log entries %d to %d are lost, because most witnesses were rolled back "+
+			"to old data. The changes recorded in those entries no longer apply. Witness %s saved the entries in %s",
 			r.FirstLostIndex, r.ExpectedIndex, name, r.SavedEntriesFile)
 	}
 	if r.Moved && r.FirstLostIndex == 0 && !r.TooFewReliablePeers {
@@ -141,7 +141,7 @@ func (r *rollback) formatEvent(name string) string {
 		was = "may have been"
 	}
 	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d. "+
-		"It compared its Raft log with the other witnesses before it voted again. How the rollback was detected: %s",
+		"It compared its Raft log with the other witnesses before it voted again. Evidence: %s",
 		name, was, r.FoundIndex, r.Evidence)
 	if r.FirstLostIndex > 0 {
 		return text +

@@ -9,7 +9,7 @@ import (
 
 var errVoteBelowFloor = errors.New(
 	"this witness refused to vote for a Raft election candidate that may be missing data. " +
-		"This is a precaution, because this witness was rolled back to an earlier state",
+		"This is not a disk error, but a precaution after this witness was rolled back to an earlier state",
 )
 
 // voteGate keeps a rolled-back witness from voting for a candidate whose log is behind the log that

@@ -50,7 +50,8 @@ func writeFrame(w io.Writer, id uint64, b byte, parts ...[]byte) error {
 		size += len(p)
 	}
 	if size > maxFrame {
-		return fmt.Errorf("a message between two witnesses has %d bytes, but the limit is %d", size, maxFrame)
+		return fmt.Errorf("a message to another witness was not sent. It has %d bytes, but the limit is %d", size,
+			maxFrame)
 	}
 	buf := make([]byte, 0, size+4)
 	buf = binary.BigEndian.AppendUint32(buf, uint32(size))
@@ -71,7 +72,7 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 	}
 	size := binary.BigEndian.Uint32(head[:4])
 	if size < frameHead-4 || size > maxFrame {
-		return 0, 0, nil, fmt.Errorf("another witness sent a message with the invalid length %d", size)
+		return 0, 0, nil, fmt.Errorf("another witness sent a corrupt message with the invalid length %d", size)
 	}
 	if size < 4<<10 {
 		rest = make([]byte, size-(frameHead-4))
@@ -158,7 +159,7 @@ func runHandler(ctx context.Context, from, method string, req []byte, handler Ha
 	case len(resp) > maxFrame-frameHead:
 		return statusError, encodeError(&entry.Error{
 			Code: entry.CodeExhausted,
-			Msg: fmt.Sprintf("the response is too large to send to another witness (%d bytes). Request less data",
+			Msg: fmt.Sprintf("the response is too large to forward between witnesses (%d bytes). Request less data",
 				len(resp)),
 		})
 	}
@@ -180,7 +181,7 @@ func encodeError(err error) []byte {
 func decodeError(raw []byte) error {
 	e := new(entry.Error)
 	if err := json.Unmarshal(raw, e); err != nil || e.Msg == "" {
-		return fmt.Errorf("another witness returned an unreadable error: %q", raw)
+		return fmt.Errorf("internal error: cannot decode the error response %q. Report this as a bug", raw)
 	}
 	return e
 }

@@ -204,7 +204,7 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 	defer cancel()
 	resp, err := n.rpcClient.call(ctx, node, method, req)
 	if err != nil {
-		return nil, asNoQuorum(err, "witness %q did not respond. Cause: %v", node, err)
+		return nil, asNoQuorum(err, "the request to witness %q failed. Cause: %v", node, err)
 	}
 	return resp, nil
 }

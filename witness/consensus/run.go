@@ -70,7 +70,8 @@ func (n *Node) run(parent context.Context) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	if err := n.compareGenerationAtStart(); err != nil {
-		return fmt.Errorf("cannot check whether the VM generation ID has changed. Check the disk. Cause: %w", err)
+		return fmt.Errorf("cannot read or write the data directory while checking for a restored VM snapshot. "+
+			"Check the disk. Cause: %w", err)
 	}
 	// The peer port is served before Raft starts, because witnesses that start together query each
 	// other in their rollback checks.

@@ -34,7 +34,7 @@ const (
 )
 
 var errSkipRequested = errors.New("this witness is stopping, because an operator asked to skip a Raft log entry. " +
-	"Start the witness again to continue")
+	"The request is processed at startup, so start the witness again")
 
 // SkipRequest asks to skip the Raft log entry with this index and term.
 type SkipRequest struct {
@@ -80,7 +80,7 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Raft log entry %d cannot be skipped. The Quorate version that previously ran on this "+
 			"witness may already have applied the entry. "+
-			"Instead of skipping the entry, run that version on this witness again",
+			"Skipping it could leave the witnesses with different data. Run that version on this witness again",
 			at.Index)
 	}
 	return nil
@@ -153,7 +153,7 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 		"skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
 		"If only this witness stops, upgrade or replace it", logEntry.Index, logEntry.Term)
 	if skipErr != nil {
-		next = "Do not try to skip the entry. " + skipErr.Error()
+		next = "Do not run `witnessd skip-entry`. " + skipErr.Error()
 	}
 	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d, "+
 		"command %s): %v\n%s. "+

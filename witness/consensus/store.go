@@ -54,7 +54,8 @@ func openStores(o *Options) (*stores, error) {
 	}
 	s.log = &watchedLog{LogStore: logs, checkGeneration: func() error { return nil }}
 	if err := s.log.loadCommitIndex(); err != nil {
-		return nil, errors.Join(fmt.Errorf("cannot read the end of the Raft log: %w", err), s.close())
+		return nil, errors.Join(fmt.Errorf("cannot read the end of the Raft log. Check the disk. "+
+			"If the log is damaged, see docs/guides/replace-witness.md. Cause: %w", err), s.close())
 	}
 	s.gate = &voteGate{ownLogEnd: s.logEndBestEffort}
 	s.stable = watchedStable{StableStore: s.stable, log: s.log, gate: s.gate}

@@ -309,7 +309,8 @@ func explainYAMLError(err error) error {
 	for _, text := range typeErr.Errors {
 		text = unknownKeyPattern.ReplaceAllString(text, "unknown setting $1")
 		if match := wrongTypePattern.FindStringSubmatch(text); match != nil {
-			want := cmp.Or(typeDescriptions[match[2]], "a value of another type")
+			want := cmp.Or(typeDescriptions[match[2]], "of the type that docs/reference/configuration.md lists for "+
+				"the setting on this line")
 			location, _, _ := strings.Cut(text, ": ")
 			text = fmt.Sprintf("%s: %q must be %s", location, match[1], want)
 		}

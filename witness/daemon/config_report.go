@@ -26,12 +26,12 @@ func (c *Config) localCredentials() []drift.LocalCredential {
 		add(k.Name, "DNS key", "DNS updates in "+cmp.Or(strings.Join(k.Zones, ", "), "all zones"))
 	}
 	for _, k := range c.DNS.Transfer.Keys {
-		add(k.Name, "DNS key", "transfer of all zones")
+		add(k.Name, "DNS key", "transfer of all DNS zones")
 	}
 	for _, n := range c.DNS.Transfer.Allow {
-		add(n.String(), "network", "transfer of all zones")
+		add(n.String(), "network", "transfer of all DNS zones")
 	}
-	const sentinelGrants = "addresses of all clusters that have a sentinel_name"
+	const sentinelGrants = "lookup of the addresses of all clusters that have a sentinel_name"
 	if c.Sentinel.Anonymous {
 		add("anonymous", "Sentinel client", sentinelGrants)
 	}

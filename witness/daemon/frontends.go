@@ -114,7 +114,8 @@ func (p *components) openQnetd() error {
 	}
 	if cfg.TLS != qnetd.TLSRequired {
 		p.log.Warn("the quorum device port accepts connections without TLS, "+
-			"so any client can pose as a corosync node. To prevent this, set `qnetd.tls` to `required`",
+			"so any client can pose as a corosync node. To prevent this, set `qnetd.tls` to `required`. "+
+			"The value `on` makes TLS optional",
 			"tls", cfg.TLS)
 	}
 	p.node.Handle(qnetd.AliveMethod, server.HandleAlive)

@@ -50,7 +50,7 @@ func checkReachability(_ context.Context, responses *WitnessResponses) (out []ap
 		}
 		if apiErr, ok := errors.AsType[*api.Error](responses.Errs[server]); ok {
 			out = append(out, newFinding(responses.Preferred == nil,
-				"the witness is running but returned an error. Follow the advice in the error message",
+				"the witness at that address is running, so resolve the error that it reported",
 				"cannot get the status from %s: %v", server, apiErr)...)
 			continue
 		}
@@ -157,8 +157,8 @@ func checkFormerAddresses(_ context.Context, responses *WitnessResponses) (out [
 		if f, ok := responses.findFormerAddress(server); ok {
 			former := membership.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
 			out = append(out,
-				newFinding(false, "run `witnessctl status` on each client to update the address in its client.yaml. "+
-					"Correct the address manually wherever it is set with --server or QUORATE_SERVER",
+				newFinding(false, "run `witnessctl status` on each client. That command also saves the new address "+
+					"in client.yaml. Correct the address manually wherever it is set with --server or QUORATE_SERVER",
 					"this client still connects to %s", former)...)
 		}
 	}

@@ -104,7 +104,8 @@ func Compare(all []ReceivedReport, now time.Time) []Difference {
 				"cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err,
 			)
 			steps := append(health.UnreachableWitnessSteps(h.Node), api.Remedy{
-				Text: "upgrade the witness if it runs an older version than the others",
+				Text: "an older version may be unable to report its settings. " +
+					"If the witness is older than the others, upgrade it",
 			})
 			add(Difference{ID: IDUnreachable, Witnesses: []string{h.Node}, Text: text, NextSteps: steps})
 			continue
@@ -238,7 +239,7 @@ func compareSettings(reports []ReceivedReport, add func(Difference)) {
 		compareValues(reports, "drift.settings", true, "the setting "+name,
 			stepOnEachWitness("set "+name+" in witnessd.yaml to the same value as on the other witnesses, "+
 				"and then restart the witness:", "systemctl restart witnessd"),
-			func(r *WitnessReport) string { return cmp.Or(r.Settings[name], "none") }, add)
+			func(r *WitnessReport) string { return "`" + cmp.Or(r.Settings[name], "none") + "`" }, add)
 	}
 }
 

@@ -71,7 +71,7 @@ func TestCompare(t *testing.T) {
 			"a setting that one lacks",
 			func(h []ReceivedReport) { delete(h[0].Settings, "timing.heartbeat") },
 			"drift.settings w1",
-			"timing.heartbeat differs between the witnesses: 1s on w2 and w3, none on w1",
+			"timing.heartbeat differs between the witnesses: `1s` on w2 and w3, `none` on w1",
 		},
 		{"worst first", func(h []ReceivedReport) {
 			h[0].Sockets = nil

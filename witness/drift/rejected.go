@@ -42,7 +42,7 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		case PortDNS:
-			diff.Text = fmt.Sprintf("%s rejected DNS updates with key %s from %s in the last 10 minutes: %s",
+			diff.Text = fmt.Sprintf("%s rejected DNS updates with key %q from %s in the last 10 minutes. Cause: %s",
 				report.Node, r.Client, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{

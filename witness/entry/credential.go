@@ -10,7 +10,7 @@ type Credential struct {
 	Roles []string `json:"roles,omitempty" doc:"the roles that the user received through claims from the identity provider"`
 	// AccessControlDisabled reports that no principal was configured, so that every caller had
 	// every permission.
-	AccessControlDisabled bool `json:"open,omitempty" doc:"true if access control was not enabled yet, so that every caller had every permission"`
+	AccessControlDisabled bool `json:"open,omitempty" doc:"true if the request needed no credential, because access control was off when the request was made"`
 }
 
 // The permissions that waiting work can require. Package access defines all permissions.

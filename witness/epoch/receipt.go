@@ -52,8 +52,8 @@ func (r *Receipt) Check(keys []Key, want Expected) (*Token, error) {
 // token to the request, so a replayed older token cannot appear fresh.
 func (r *Receipt) checkAt(keys []Key, want Expected, boot string, now time.Duration) (*Token, error) {
 	if r.Nonce == "" || r.BootID == "" {
-		return nil, fmt.Errorf("%w. Its age cannot be checked, "+
-			"because there is no record of when the token was requested", ErrStale)
+		return nil, fmt.Errorf("%w. A token counts as stale if the time of its request was not saved. "+
+			"Request a new token", ErrStale)
 	}
 	want.Nonce = r.Nonce
 	t, err := Verify(r.Token, keys, want)

@@ -18,7 +18,7 @@ var (
 	// ErrStale means that the token is too old, is from another boot, or has a lower epoch.
 	ErrStale = errors.New("the token is stale")
 	// ErrMismatch means that the token is for another cluster, member or request.
-	ErrMismatch = errors.New("the token does not match the expected values")
+	ErrMismatch = errors.New("the epoch token was rejected")
 )
 
 // Token states that a member was the primary of a cluster when the token was requested.
@@ -128,8 +128,8 @@ func Verify(text string, keys []Key, want Expected) (*Token, error) {
 		return nil, fmt.Errorf("%w. It names %s as the primary of %s, but the expected primary is %s",
 			ErrMismatch, token.Primary, token.Cluster, want.Primary)
 	case want.Nonce != "" && token.Nonce != want.Nonce:
-		return nil, fmt.Errorf("%w. It was issued for a different request. "+
-			"Its nonce (the random value sent with the request) does not match", ErrMismatch)
+		return nil, fmt.Errorf("%w. It was issued for a different request and may have been replayed. "+
+			"Request a new token", ErrMismatch)
 	case token.Epoch < want.MinEpoch:
 		return nil, fmt.Errorf("%w. It was issued before the latest promotion. "+
 			"Its epoch (promotion counter) is %d, but must be at least %d",

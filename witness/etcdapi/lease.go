@@ -33,7 +33,7 @@ func (l *leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) 
 	}
 	if isFromGateway(ctx) {
 		if err := l.overload.acquireGrantSlot(ctx); err != nil {
-			l.reportRejection(ctx, accountOf(ctx), "the witness could not create a lease in time")
+			l.reportRejection(ctx, accountOf(ctx), "the witness was too busy to create an etcd lease")
 			return nil, err
 		}
 		defer l.overload.releaseGrantSlot()
@@ -173,7 +173,7 @@ func (l *leaseService) renewLease(ctx context.Context, id int64) (*pb.LeaseKeepA
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		if ctx.Err() != nil {
-			l.reportRejection(ctx, accountOf(ctx), "the witness could not renew a lease in time")
+			l.reportRejection(ctx, accountOf(ctx), "the renewal of the host's etcd lease timed out")
 		}
 		return nil, toStatus(err)
 	}

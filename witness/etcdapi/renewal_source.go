@@ -65,8 +65,8 @@ func (l *leaseService) admitRenewal(ctx context.Context, id int64) *entry.Error 
 	if acc := accountOf(ctx); acc != nil {
 		if allowed, isLimited := acc.allowedMembers[c.Name]; isLimited && !slices.Contains(allowed, member.Name) {
 			return entry.Refusedf(cluster.RuleCredential,
-				"cannot renew the lease, because it belongs to another member of cluster %s. Use that member's "+
-					"credentials", c.Name)
+				"cannot renew the lease, because it belongs to another member of cluster %s. "+
+					"Check that each member uses its own credentials", c.Name)
 		}
 	}
 	from := host.CanonicalAddress(remoteAddrOf(ctx))

@@ -67,7 +67,8 @@ var coverableKinds = []service.Kind{
 func Validate(v *host.Validator, policy HealthPolicy, contracts []Contract) {
 	if interval := policy.EffectiveInterval(); interval != 0 && (interval < minInterval || interval > maxInterval) {
 		v.Add("hardware_health.interval",
-			"the interval is %s, but must be between 10s and 24h. Use 0s to turn monitoring off", interval)
+			"`hardware_health.interval` is %s, but must be between 10s and 24h. "+
+				"Use 0s to turn hardware monitoring off", interval)
 	}
 	if len(contracts) > maxContracts {
 		v.Add("contracts", "%d contracts are configured, but the limit is %d", len(contracts), maxContracts)

@@ -116,16 +116,16 @@ type CauseInfo struct {
 var Causes = []CauseInfo{
 	{
 		CauseReady, Protected,
-		"failover is automatic and safe if the primary's host fails. This is true even if the host's BMC or its " +
-			"whole site fails too. For the witness cluster, " +
-			"this status means that one more witness can fail without a loss of quorum",
+		"failover is automatic and safe if the primary's host fails. " +
+			"This is true even if the host's BMC or its whole site fails too. " +
+			"The witness cluster itself has this status if any one witness can fail without a loss of quorum",
 		"",
 	},
 	{
 		CauseEvidenceLost, Partial,
 		"the cluster has lost a safeguard against split-brain (synchronous replication or a watchdog)",
-		"restore synchronous replication or the watchdog. " +
-			"If you no longer use that protection, remove it from `accepted_evidence`",
+		"restore synchronous replication or the watchdog. If you no longer use that safeguard, remove it from " +
+			"`accepted_evidence`",
 	},
 	{
 		CauseQuorumAtOneSite, Partial, "a failure of the primary's site would leave the witnesses without quorum",
@@ -188,8 +188,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseUnfenced, Unfenced,
-		"fencing is disabled, so failover relies only on lease expiry (`fencing: none`). " +
-			"In a corosync cluster with `fencing: off`, failover relies only on Pacemaker",
+		"fencing is disabled with `fencing: none`, so failover relies only on lease expiry. " +
+			"For a corosync cluster, the setting is `fencing: off`, and failover relies only on Pacemaker",
 		"",
 	},
 	{
@@ -200,8 +200,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CausePaused, Unprotected, "the cluster is in maintenance mode and does not fail over",
-		"for a Patroni cluster, run `patronictl -c /etc/patroni/config.yml resume`. For a lease cluster, " +
-			"run `witnessctl cluster resume`",
+		"for a Patroni cluster, run `patronictl -c /etc/patroni/config.yml resume`. " +
+			"For a cluster with `kind: lease`, run `witnessctl cluster resume`",
 	},
 	{
 		CauseNoCandidate, Unprotected, "no replica could be promoted if the primary failed",
@@ -250,9 +250,9 @@ var Causes = []CauseInfo{
 		CauseVoteNotTransferable, Unprotected,
 		"an operator must fence a failed corosync node before another node gets the quorum device's vote. This " +
 			"happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
-		"use `fencing: proactive` with tested fence devices, or switch to the `ffsplit` algorithm. " +
-			"If `wait_for_all` is already off in corosync.conf, " +
-			"you can instead set `wait_for_all: no` in the cluster's Quorate configuration",
+		"test the fence devices and set `fencing: proactive`, so that the witnesses fence the node. " +
+			"Alternatively, switch to the `ffsplit` algorithm. Quorate assumes that `wait_for_all` is on. " +
+			"Only if it is off in corosync.conf, set `wait_for_all: no` in the cluster's Quorate configuration",
 	},
 	{
 		CauseUnconfiguredNode, Unprotected,
@@ -262,7 +262,7 @@ var Causes = []CauseInfo{
 	{CauseSwitchover, Switchover, "a switchover to another member is in progress", ""},
 	{
 		CauseWitnessIsolated, Suspect,
-		"the witness that responded has no contact with a quorum, so its information may be outdated",
+		"the reported status may be outdated, because the witness that responded has no contact with a quorum",
 		"query another witness",
 	},
 	{CausePrimaryUnresponsive, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
@@ -275,7 +275,8 @@ var Causes = []CauseInfo{
 	{
 		CauseSelfFencing,
 		Failover,
-		"a corosync node has lost quorum. Pacemaker is waiting until the node is powered off or reset by SBD",
+		"a corosync node has lost quorum. Pacemaker is waiting until SBD resets the node or a fence device powers it " +
+			"off",
 		"",
 	},
 	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},

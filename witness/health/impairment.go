@@ -96,8 +96,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		}}
 	case ImpairedAddressRejected:
 		return []api.Remedy{{
-			Text: "give " + name + " its old address again, or an unused address that the other witnesses can reach. " +
-				"The other witnesses switch to that address automatically. To verify, run:",
+			Text: "give " + name + " an address that the other witnesses can reach: either its old address or an " +
+				"unused one. The other witnesses detect the change automatically. To verify, run:",
 			Command: "witnessctl witness list",
 		}}
 	case ImpairedAddressMismatch:
@@ -136,13 +136,13 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		return []api.Remedy{
 			{Text: "start the other witnesses if they are down. " +
 				"This witness rejoins automatically as soon as they respond"},
-			{Text: "a changed VM generation ID alone can be a false alarm. You can skip the wait, " +
-				"but only if you are sure that the VM was not restored from a snapshot. To do so, " +
-				"set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and restart the witness"},
+			{Text: "if only the VM generation ID has changed, the witness can rejoin without waiting for the others. " +
+				"Allow this only if you are sure that the VM was not restored from a snapshot. " +
+				"Set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and restart the witness"},
 			{
 				Text: "only if the missing witnesses are permanently lost, recover without them as a last resort. " +
-					"Stop all surviving witnesses. Then run the recovery on one of them, " +
-					"preferably a witness that was not rolled back:",
+					"Stop all surviving witnesses. Then run the recovery on one of them, preferably one whose data " +
+					"was not rolled back to an older copy:",
 				Host:    name,
 				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
 			},
@@ -163,9 +163,10 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		}
 	case ImpairedMovedOrCopied:
 		return []api.Remedy{
-			{Text: "if this machine is an unwanted copy of " + name + ", shut it down"},
+			{Text: "if the machine that reports this problem is an unwanted copy of " + name + ", shut it down"},
 			{
-				Text: "if this machine is the intended witness, shut down every other copy and confirm the move:",
+				Text: "if you moved the witness to this machine on purpose, shut down every other copy of the " +
+					"witness and confirm the move:",
 				Host: name, Command: "witnessd confirm-move",
 			},
 		}
@@ -191,8 +192,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 				"Then recover from that witness (docs/guides/replace-witness.md)"},
 		}
 	case ImpairedSkippingEntry:
-		return []api.Remedy{{Text: "skip the same Raft log entry on the other witnesses with `witnessd skip-entry`. " +
-			"Then start those witnesses (docs/guides/replace-witness.md)"}}
+		return []api.Remedy{{Text: "run `witnessd skip-entry` on the other witnesses too, with the same --index and " +
+			"--term. Then start those witnesses (docs/guides/replace-witness.md)"}}
 	case ImpairedRefused:
 		return []api.Remedy{{Text: "run this command, and follow the advice in its " +
 			"output:", Host: name, Command: "witnessctl doctor"}}

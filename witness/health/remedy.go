@@ -91,7 +91,8 @@ const (
 var applianceAlternatives = []struct{ match, text, command string }{
 	{
 		"witnessd recover",
-		"TEXT put a recover.yaml file on its QUORATE partition (docs/guides/backup.md). Then start the appliance", "",
+		"TEXT put a recover.yaml file on its QUORATE partition and start the appliance. " +
+			"The recovery runs at boot (docs/guides/backup.md)", "",
 	},
 	{
 		"witnessd confirm-move",
@@ -101,8 +102,8 @@ var applianceAlternatives = []struct{ match, text, command string }{
 	},
 	{
 		"witnessd.yaml",
-		"TEXT put the edited witnessd.yaml in the `quorate` directory on the QUORATE partition of NAME. " +
-			"Then start the appliance (docs/guides/appliance.md)",
+		"TEXT power NAME off, put the edited witnessd.yaml in the `quorate` directory on its QUORATE partition, and " +
+			"power it on again (docs/guides/appliance.md)",
 		"",
 	},
 	{
@@ -125,9 +126,10 @@ var applianceAlternatives = []struct{ match, text, command string }{
 		"",
 	},
 	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
-	{"ss -l", "NAME is an appliance and runs no other service, so look for the cause on the other witnesses", ""},
-	{"nft ", "NAME is an appliance and opens only the ports that the witness needs. " +
-		"Check the firewall rules of the other witnesses instead", ""},
+	{"ss -l", "NAME is an appliance and runs no other service that you could stop. " +
+		"Check which ports are open on the other witnesses", ""},
+	{"nft ", "NAME is an appliance and manages its own firewall. Check the firewall rules of the other witnesses for " +
+		"unwanted changes", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 

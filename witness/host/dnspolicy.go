@@ -53,8 +53,8 @@ func (v *Validator) CheckDNSPolicy(path string, p *DNSPolicy, extraWhenEmpty ...
 	v.OneOf(path+".when_empty", p.WhenEmpty, append([]string{"", "nodata", "servfail", "fixed"}, extraWhenEmpty...)...)
 	v.OneOf(path+".when_stale", p.WhenStale, "", "drop", "servfail", "nodata", "last-good", "fixed")
 	if (p.WhenEmpty == "fixed" || p.WhenStale == "fixed") && len(p.Fixed) == 0 {
-		v.Add(path+".fixed", "this setting must list at least one address, "+
-			"because `when_empty` or `when_stale` is set to `fixed`")
+		v.Add(path+".fixed", "the `fixed` list needs at least one address, because `when_empty` or `when_stale` is "+
+			"set to `fixed`")
 	}
 	for i, address := range p.Fixed {
 		if _, err := netip.ParseAddr(address); err != nil {
@@ -71,9 +71,9 @@ func (v *Validator) CheckDNSPolicy(path string, p *DNSPolicy, extraWhenEmpty ...
 // Configure.ConfirmedLosses in package witness.
 type Loss struct {
 	Kind         string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
-	Name         string `json:"name" doc:"the name of the affected object. To confirm the change, pass this name in the 'confirm' parameter"`
-	What         string `json:"what" enum:"vote,protection,names" doc:"what the object loses through the change: 'vote' (the ability to be primary or to vote), 'protection' (fencing), or 'names' (DNS names, service addresses or Sentinel names)"`
-	CurrentState string `json:"current_state" doc:"the state of the object before the change"`
+	Name         string `json:"name" doc:"the name of the cluster, zone, pool or external record that the new configuration disrupts. To confirm the change, pass this name in the 'confirm' parameter"`
+	What         string `json:"what" enum:"vote,protection,names" doc:"what the new configuration takes away: 'vote' (the ability to be primary or to get the quorum device's vote), 'protection' (fencing), or 'names' (DNS names, service addresses or Sentinel names)"`
+	CurrentState string `json:"current_state" doc:"the state of the cluster, zone, pool or external record under the existing configuration"`
 	Text         string `json:"text" doc:"the effect of the change"`
 }
 

@@ -115,7 +115,8 @@ func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {
 		v.Add(path+".hypervisor", "device %q cannot power off a hypervisor, because it uses the driver %s. "+
-			"Set `hypervisor` only on the BMC or the PDU outlets of a hypervisor", d.Name, d.Driver)
+			"Remove `hypervisor` from this device. That key is only for the BMC or the PDU outlets of a "+
+			"hypervisor", d.Name, d.Driver)
 	}
 }
 
@@ -136,16 +137,17 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		}
 		switch {
 		case d.Hypervisor != hypervisor:
-			v.Add(at, "fencing level %d of host %q powers off hypervisor %s. However, the level also contains device "+
-				"%q. All devices of that level must power off the same hypervisor. Give each hypervisor its own "+
-				"level", step.Level, h.Name, hypervisor, d.Name)
+			v.Add(at, "fencing level %d of host %q powers off hypervisor %s. "+
+				"However, the level also contains device %q, which does not power off the same hypervisor. "+
+				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
-			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. Quorate needs a `libvirt` or "+
-				"`proxmox` device to check where the VM runs. Add such a device as fencing level 1, or use "+
-				"synchronous replication instead", h.Name, d.Name)
+			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
+				"Quorate needs a `libvirt` or `proxmox` device to check where the VM runs. "+
+				"Add such a device as fencing level 1. Otherwise, remove the hypervisor's level and rely on "+
+				"synchronous replication to prevent split-brain", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
-			v.Add(at, "Quorate would be unable to detect a failure of hypervisor %s. The `url` of device %q must "+
-				"include a URI with %[1]s as its host name",
+			v.Add(at, "Quorate needs a libvirt connection to hypervisor %s to detect its failure. "+
+				"In device %q, add a URI with %[1]s as its host name to the list in `url`",
 				hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
 			v.Add(at+".level", "device %q would power off hypervisor %s too early. The other devices of host %q "+

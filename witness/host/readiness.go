@@ -172,7 +172,7 @@ func (v View) DescribeBrokenPaths(host string) string {
 	s := v.State
 	var out []string
 	for _, t := range s.WrongDevices(host) {
-		out = append(out, fmt.Sprintf("fence device %s seems to control another machine (%s)", t.Device, t.WrongReason))
+		out = append(out, fmt.Sprintf("fence device %s seems to control another machine. %s", t.Device, t.WrongReason))
 	}
 	for _, p := range s.Host(host).FencePaths {
 		if !p.Ready {

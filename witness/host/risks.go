@@ -41,9 +41,9 @@ func Risks(deviceList []Device, hosts []Host, poweredWitnesses map[string][]stri
 						"device",
 						step.Device,
 						other,
-						fmt.Sprintf("%s is also a fence device of %s. When the device powers off one host, "+
-							"the witnesses could wrongly consider the other host fenced. "+
-							"Give each host its own device", step.Device, other),
+						fmt.Sprintf("%s is also a fence device of %s. When the device powers off one host, the "+
+							"witnesses could wrongly consider the other host fenced. Give each host its own device. "+
+							"For a shared PDU, configure one device for each host's outlets", step.Device, other),
 					})
 			}
 		}
@@ -149,7 +149,8 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 	case len(switching) == 1 && devices[switching[0]].FencesStorage():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
 			"no witness can power %s off, because the Ceph device %s is its only fence device. "+
-				"A hung host can still serve stale reads. If the host has a BMC, add it as level 1",
+				"That device only blocks access to storage, so a hung host can still serve stale reads. "+
+				"If the host has a BMC, add it as fencing level 1",
 			h.Name, switching[0])})
 	case len(switching) == 1:
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(

@@ -248,7 +248,7 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	ok := down > 0 && up == 0
 	text := "no witness reports that " + host + " has disconnected"
 	if down > 0 {
-		remaining := "not connected to any other witness"
+		remaining := "now connected to none"
 		if up > 0 {
 			remaining = "still connected to " + textutil.FormatCount(up, "witness")
 		}
@@ -328,11 +328,11 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = host + " appears to be down. No witness has rejected its requests, " +
-			"so a false alarm from overloaded witnesses is unlikely"
+		finding.Text = host + " appears to be down. A false alarm is unlikely, because no witness has recently " +
+			"rejected a request from the host"
 	} else {
-		reasons := strings.Join(append(rejections, overloads...), ", ")
-		finding.Text = fmt.Sprintf("%s may only appear to be down, because %s", host, reasons)
+		reasons := strings.Join(append(rejections, overloads...), " and ")
+		finding.Text = fmt.Sprintf("the failure of %s may be a false alarm, because %s", host, reasons)
 	}
 	return ok, finding
 }

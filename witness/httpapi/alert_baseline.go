@@ -7,7 +7,7 @@ import (
 )
 
 type baselinesInput struct {
-	Name string `query:"name" maxLength:"63" doc:"name of a cluster, check, host or witness; if omitted, the first 200 baselines are returned"`
+	Name string `query:"name" maxLength:"63" doc:"cluster, check, host or witness whose normal measured values (baselines) to return. If omitted, the first 200 baselines are returned"`
 }
 
 // listBaselines returns the normal values that were measured for network paths and databases, as

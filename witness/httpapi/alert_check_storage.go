@@ -26,7 +26,8 @@ func (a *API) reportStorage(ctx context.Context, in *reportStorageInput) (api.St
 	check := s.Config.StorageCheck(in.Name)
 	if check == nil || check.Driver != in.Body.Driver || !slices.Contains(check.StorageHosts(), in.Body.Host) {
 		return api.StorageReportResponse{}, errorf(entry.CodeNotFound, "cannot accept the storage report. "+
-			"No %s check named %q lists host %q. Correct the check, or `storage_checks` in agent.yaml",
+			"The %s check %q either does not exist or does not list host %q. "+
+			"Correct the check, or `storage_checks` in agent.yaml",
 			in.Body.Driver, in.Name, in.Body.Host)
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {

@@ -45,7 +45,7 @@ func (a *API) reportMemberConfig(ctx context.Context, in *reportMemberConfigInpu
 	}
 	if s.Cluster(in.Cluster).Spec.MemberOn(in.Body.Host) == nil {
 		return api.MemberConfigResponse{}, errorf(entry.CodeNotFound,
-			"%s, because cluster %q has no member on host %q. Correct the task in agent.yaml",
+			"%s, because cluster %q has no member on host %q. Check the cluster and host names in agent.yaml",
 			impact, in.Cluster, in.Body.Host)
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {

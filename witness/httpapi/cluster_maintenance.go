@@ -10,7 +10,7 @@ import (
 )
 
 type maintenanceInput struct {
-	Cluster string `path:"cluster" maxLength:"63" doc:"name of a lease cluster (kind: lease)"`
+	Cluster string `path:"cluster" maxLength:"63" doc:"name of a cluster that is configured with 'kind: lease'"`
 	Body    api.MaintenanceRequest
 }
 

@@ -108,7 +108,7 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 			errs = append(errs, p.Witness+" is down or unhealthy, so its last check of the device is outdated")
 		}
 	}
-	checked := "no witness has checked the device"
+	checked := "no witness has checked whether the device is reachable"
 	if len(ready) > 0 {
 		checked = "the device is reachable from " + strings.Join(ready, ", ")
 	}

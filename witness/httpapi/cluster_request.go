@@ -34,7 +34,7 @@ func (in *switchoverInput) accessTarget(*witness.State) access.Target {
 
 type requestInput struct {
 	ID   uint64 `path:"id"`
-	Wait string `query:"wait" doc:"how long to wait for the request to finish, such as 30s (at most 5m). With 'index' or If-None-Match, the wait ends at the first change instead"`
+	Wait string `query:"wait" doc:"how long to wait for the request to finish, such as 30s (at most 5m). If you also send the 'index' parameter or the If-None-Match header, the call returns at the first update, even if the request has not finished"`
 	ReadInput
 }
 

@@ -95,7 +95,8 @@ func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error)
 		out.Health = health.Health{
 			Status:  out.Health.Status,
 			Cluster: c.Name,
-			Reason:  "for details, run `witnessctl cluster explain " + c.Name + "`",
+			Reason: "you lack the permission to see the reason for this status. " +
+				"An authorized user can run `witnessctl cluster explain " + c.Name + "`",
 		}
 	}
 	hasRole := newRoleMatcher(s, c, in, &out.Health)

@@ -50,7 +50,7 @@ type removeConfigInput struct {
 
 type validateInput struct {
 	ConfigInput
-	Replace bool `query:"replace" doc:"validate the file as a replacement for the entire configuration, as with PUT"`
+	Replace bool `query:"replace" doc:"validate the file as a replacement for the entire configuration. By default, the file is validated as an update to the existing configuration"`
 	Devices bool `query:"devices" doc:"also test the file's fence devices and health checks once, from this witness. A failed test counts as a validation error, unless the failure is temporary. Requires the permission to apply the configuration"`
 
 	Receivers bool `query:"receivers" doc:"also test the alert receivers in the file, without sending a notification"`

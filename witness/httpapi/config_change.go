@@ -117,13 +117,13 @@ func (a *API) tryChangeConfig(
 	if stale || !sameLosses(**reviewedLosses, out.Losses) {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
 			"nothing was applied, because the configuration has changed since you reviewed the change. "+
-				"Affected services", nil)
+				"Your change now disrupts", nil)
 	}
 	// Without a quorum, skip this check. The commit below then fails with the error for a read-only
 	// witness.
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
-			"nothing was applied, because the change disrupts running services. Services that you must confirm by name",
+			"nothing was applied, because the change disrupts running services. You must confirm the disruption of",
 			names)
 	}
 	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: resolveAuthor(ctx, in.By, "").by}
@@ -175,8 +175,8 @@ func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, name
 	}
 	if len(names) > 0 {
 		text = append(text, fmt.Sprintf("Review the change with `witnessctl apply --dry-run`. "+
-			"To confirm it, repeat your command with --yes %s --base-version %d "+
-			"(in the API, use the parameters `confirm` and `base`)",
+			"To confirm it, repeat your command with --yes %s --base-version %d (the current configuration version). "+
+			"In the API, use the parameters `confirm` and `base`",
 			strings.Join(names, ","), plan.Version))
 	}
 	for i := range text {

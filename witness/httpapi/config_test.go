@@ -207,7 +207,7 @@ func TestRecordsAreChecked(t *testing.T) {
 	got := expectJSON[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml",
 		"sites: [{nom: a}]\n"+zone+"    mail MX here\n").Errors.Error()
 	assertContains(t, got, `my.yaml:1: unknown key "nom"`,
-		`my.yaml:7: "here" is not valid for the field Pref of this MX record`)
+		`my.yaml:7: "here" is not valid for the preference number of this MX record`)
 	good := expectJSON[adminapi.ConfigCheckResponse](d, 200, "POST", "/v1/config/validate?file=my.yaml",
 		zone+"    app CNAME primary.pg\n")
 	const warning = "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test."

@@ -101,7 +101,7 @@ document:
       Quorate-Age: {schema: {type: number, format: double, x-unit: seconds}, description: Seconds since the witness last had contact with a quorum.}
       X-Request-Id: {schema: *string, description: "The ID from the request, or a generated ID if the request had none."}
       Traceparent: {schema: *string, description: "The trace context from the request, if it was valid."}
-      ETag: {schema: *string, description: "The version of the response. Send it in If-None-Match, or in If-Match where an update accepts that header."}
+      ETag: {schema: *string, description: "The version of the response. Send it in If-None-Match to read the object only if it has changed. Some updates accept it in If-Match, and fail if the object has changed."}
       Location: {schema: *string, description: The URL at which to read the status of the request.}
       Idempotent-Replayed: {schema: {type: boolean}, description: "True if an earlier request had the same idempotency key. In that case, the response shows the current status of the original request, and no new request was created."}
       Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds to wait before retrying.}
@@ -138,7 +138,7 @@ errors:
   "413": {name: TooLarge, description: "The request body is too large."}
   "415": {name: WrongType, description: "The content type of the request body is not supported."}
   "422": {name: Refused, description: "A safety rule refused the request. The `rule` field has the ID of the rule.", headers: *ended}
-  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. To find out whether it was, query GET /v1/requests?consistent=1&key=KEY, where KEY is the `key` field of this response.", headers: *ended}
+  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. To check whether the request was accepted, query GET /v1/requests?consistent=1&key=KEY, where KEY is the `key` field of this response.", headers: *ended}
   "429": {name: Exhausted, description: "A rate limit or quota was reached.", headers: [Retry-After]}
   "500": {name: Internal, description: "The witness had an internal error. Its log has the details."}
   "503": {name: NoQuorum, description: "The witness cannot reach a quorum.", headers: [Retry-After]}
@@ -359,8 +359,8 @@ descriptions:
     the shortest round-trip time (in seconds) between each pair of witnesses during the last 30 seconds. The outer key
     is the source witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
-    the most recent drill. If that drill passed without measuring RTO or RPO, this field shows the latest drill that has
-    a measurement
+    the most recent drill. A drill that passed without measuring RTO or RPO does not replace an earlier drill that has
+    measurements
   adminapi.SessionBody.CSRF: >-
     the CSRF token. A browser must send it in the Quorate-CSRF header of every request whose method is not GET
   adminapi.SessionBody.Permissions: >-
@@ -400,8 +400,8 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    other problems that may have caused this problem, root cause first. While one of these causes is active, this
-    problem gets no alert of its own. It appears in the alert for the first active cause instead
+    other problems that may have caused this problem, root cause first. While any listed cause is active, Quorate raises
+    no separate alert for this problem. Instead, the alert for the first active cause mentions this problem
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
@@ -420,12 +420,13 @@ descriptions:
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    the maximum number of seconds that the primary may still run. In failsafe mode, each standby keeps renewing a
-    short-lived promise not to take over. A standby sends this field once it stops renewing. The value is the time left
-    on its last promise, plus the time that the primary needs to stop
+    the maximum number of seconds that the primary may still run in failsafe mode. In this mode, the primary runs only
+    while each standby keeps promising not to take over. A standby sends this field after it stops making these
+    promises. The value is the time until its last promise expires, plus the time that the primary needs to stop
   api.FailsafeReport.Stopped: >-
-    confirms that this standby has obeyed a `stop` response, and no longer helps the primary keep running in failsafe
-    mode. Set this field to the `generation` value from that response
+    confirms that this standby no longer helps the primary keep running in failsafe mode. The witnesses request this by
+    setting `failsafe.stop` in a lease response. After the standby has complied, set this field to `failsafe.generation`
+    from that response
   api.FailsafeResponse.Key: >-
     the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
     must reject those requests
@@ -433,9 +434,9 @@ descriptions:
     the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
     while all of these standbys promise not to take over. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    true if the primary's lease has expired. In failsafe mode, the primary keeps running while each standby promises not
-    to take over. If this field is true, the standby must make no more promises, and must confirm that by sending the
-    field `stopped`
+    true if the primary's lease has expired, and the standby must stop supporting the primary. In failsafe mode, a
+    standby keeps the primary running by repeatedly promising not to take over. The standby must now stop making these
+    promises, and then send the field `stopped` as confirmation
   api.FencePathView.Status: >-
     the status of the host's fence device. The value `passive` means that the device is a manual procedure or a
     watchdog, so the witnesses cannot operate it. The value `wrong` means that the device reported the host as off while
@@ -478,8 +479,8 @@ descriptions:
   api.LeaseResponse.NextCallIn: >-
     the seconds to wait between sending this call and sending the next call; at most a third of `ttl`
   api.MemberReport.ApplyLag: >-
-    the member's approximate apply lag in seconds, rounded down. Omit this field if the lag is small, because any
-    reported lag blocks a switchover to this member
+    the member's approximate delay in applying replicated changes, in seconds, rounded down. Any value above 0 blocks a
+    switchover to this member, so omit this field if the delay is small
   api.MemberReport.CurrentHistory: >-
     the member's current replication ID, which is one of the IDs in `position`. Set this field if the service uses one
     ID at a time, as Redis does. Omit it if the service uses several independent IDs, such as GTID domains
@@ -493,12 +494,13 @@ descriptions:
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member might be accepting writes without holding the lease. While a member of a new cluster reports
-    true, no other member can become the first primary
+    true if the member might be accepting writes without holding the lease. In a new cluster that has had no lease
+    holder yet, this value prevents all other members from becoming the primary
   api.MemberReport.Mode: >-
-    the primary's replication mode; omit it for asynchronous replication. With `sync`, every acknowledged write is also
-    on a replica. With `alone`, the primary commits without replicas, so no replica may be promoted. Before the primary
-    commits without replicas, it must report `alone` and wait until the witnesses confirm this mode
+    the primary's replication mode. Omit this field for asynchronous replication. The value `sync` means that every
+    acknowledged write is also on a replica. The value `alone` means that a normally synchronous primary commits without
+    waiting for a replica. Replicas may then lack writes, so none may be promoted. Before the primary stops waiting for
+    replicas, it must report `alone` and receive the witnesses' confirmation
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -514,7 +516,8 @@ descriptions:
     true if, after a boot, the service accepts no writes until it acquires the lease. The witnesses power the host on
     automatically only if this field is true
   api.MemberReport.Unchecked: >-
-    the reason why the health of the running primary cannot be checked. Setting this field never causes a failover
+    the reason why the lease client cannot check the health of the running primary. Setting this field never causes a
+    failover
   api.MemberReport.Unreachable: >-
     the members whose service (such as the database) is unreachable from the primary. A switchover to one of these
     members is refused, but a failover to one of them is allowed
@@ -522,8 +525,8 @@ descriptions:
     the reason why the primary may have writes that its replicas lack, even if the replicas appear up to date. While
     this field is set, no replica is promoted
   api.MemberReport.WritesBlocked: >-
-    the reason why the primary accepts no writes. Set this field only if a failover would not help. The field affects
-    only the cluster's health status
+    the reason why the primary accepts no writes. This field changes the cluster's health status, but does not cause a
+    failover. Set it only for problems that a failover would not fix
   api.PoolOverrideRequest.State: >-
     the override to apply. The values `up` and `down` override the health of a target. The value `primary` makes DNS
     return only that target. The value `prepare` lowers the TTL before a change. The value `hold` freezes the DNS
@@ -557,8 +560,9 @@ descriptions:
     the hash that a dry run returned. Send it to make sure that you run what you previewed. The execution is then
     refused if the plan, the current primaries or the targets have changed since that dry run
   api.StartExecutionRequest.Mode: >-
-    how the plan moves the primaries. If the value is `failover`, the plan powers off each primary that is not already
-    at the target (the site or member in the field `to`). Writes that have not reached a replica are then lost
+    how the plan moves the primaries. With `failover`, the plan powers off the current primaries, and writes that have
+    not reached a replica are lost. A primary is not powered off if it already matches the site or member in the field
+    `to`
   api.StepApprovalRequest.By: >-
     the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
     authenticated, the caller's own name is recorded instead of this value
@@ -606,21 +610,22 @@ descriptions:
   health.Health.Status: >-
     the health status, which reports how well the cluster is currently protected against failures
   health.ScenarioOutcomes.Host: >-
-    how the cluster would fail over if the primary's host failed, such as `automatic` or `manual`. `untested` means
-    automatic, but with an untested fence device. `assumed` means automatic, but with a risk of split-brain
+    how the cluster would fail over if the primary's host failed, such as `automatic` or `manual`. The value `untested`
+    means that failover is automatic, but relies on an untested fence device. The value `assumed` means that failover is
+    automatic, but risks split-brain, because nothing confirms that the old primary has stopped
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-
     the UEFI Secure Boot state. The value `setup` means that the firmware is waiting for keys to be enrolled
   timeline.TransitionDetail.Events: >-
-    the events of the cluster and its hosts during the failover or switchover, oldest first. To find the phase that an
-    event belongs to, compare the event's `index` field with the `index` fields of the phases
+    the events of the cluster and its hosts during the failover or switchover, oldest first. To merge these events and
+    the phases into one timeline, sort both by their `index` field (the Raft log index)
   timeline.TransitionDetail.Rules: >-
     the rules that the witnesses evaluated for their last decision in this failover or switchover. Empty if the
     witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
     up to 20 clusters that are affected, directly or through a dependency, if this component fails. If the witnesses
-    would lose their quorum, all clusters are affected, and this list is left empty
+    would lose their quorum, this list is empty, although every cluster is affected
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

@@ -37,7 +37,7 @@ type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
 	IdempotencyInput
 	Body struct {
-		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the caller's own name is recorded"`
+		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. If the caller is authenticated, the caller's own name is always recorded too"`
 		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
 		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key: a unique string that makes it safe to retry this request"`
 	}

@@ -419,7 +419,7 @@ func (a *API) operationTable() map[string][]operation {
 				permission: access.PermissionSwitchover,
 				urgent:     true,
 				register:   serveJSON(a.newMaintenanceHandler(false)),
-				summary:    "Take a lease cluster out of maintenance mode",
+				summary:    "Take a cluster with `kind: lease` out of maintenance mode",
 			},
 			{
 				id:          "epoch-token",

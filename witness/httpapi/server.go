@@ -297,7 +297,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
 		// No client can make this witness buffer more than the operation could use.
 		if err := dw.bufferBody(r, c.op.bodyLimit()); errors.Is(err, connlimit.ErrQuotaExceeded) {
-			a.writeError(dw, r, errorf(entry.CodeExhausted, "%s. Send one request at a time", err))
+			a.writeError(dw, r, errorf(entry.CodeExhausted, "%s", err))
 			return
 		} else if err != nil {
 			panic(http.ErrAbortHandler) // The client is too slow or has disconnected, so it gets no response.

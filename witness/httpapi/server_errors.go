@@ -234,7 +234,7 @@ func (c *caller) prepareProblem(e *Error) *Problem {
 // explainProblem serves the advice for an error code, at the URL that is the type of a [Problem].
 func (a *API) explainProblem(w http.ResponseWriter, r *http.Request) {
 	if p, ok := problems[entry.Code(r.PathValue("code"))]; ok {
-		fmt.Fprintf(w, "%s (%d). %s\n", p.title, p.status, p.advice)
+		fmt.Fprintf(w, "%s (HTTP status %d). %s\n", p.title, p.status, p.advice)
 	} else {
 		a.notFound(w, r)
 	}

@@ -12,7 +12,7 @@ import (
 
 type serviceReportInput struct {
 	Month  string `path:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"month in UTC"`
-	Format string `query:"format" enum:"json,html,csv,zip" default:"json" doc:"format of the report. The ZIP archive contains the other three formats, with the same data"`
+	Format string `query:"format" enum:"json,html,csv,zip" default:"json" doc:"format of the report. The ZIP archive contains the report as JSON, HTML and CSV"`
 }
 
 // getServiceReport returns the signed service level report of a month. The report covers all

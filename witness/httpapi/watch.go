@@ -62,8 +62,9 @@ func watchParams(op *operation) []*huma.Param {
 		Name:   "wait",
 		In:     "query",
 		Schema: &huma.Schema{Type: huma.TypeString},
-		Description: "how long to wait for a change when `index` or If-None-Match is set, such as 30s (at most 5m). " +
-			"With `index`, the default is 1m",
+		Description: "how long to wait for a change, such as 30s (at most 5m). " +
+			"Requires the `index` parameter or the If-None-Match header. " +
+			"The default is 1m with `index`, and no wait otherwise",
 	})
 }
 

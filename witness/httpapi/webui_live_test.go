@@ -67,7 +67,7 @@ func TestLiveTakesPlainReadsOnly(t *testing.T) {
 		"http://other/v1/status",
 	} {
 		must.Contain(t, d.expectStatus(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""),
-			"Use the path of a GET request")
+			"to the path of a GET request")
 	}
 }
 

@@ -201,7 +201,7 @@ func (a *API) checkHealthyOnTrial(ctx context.Context, t *hw.Trial, force bool) 
 	case t.Address != "" && n.witnessWithIP(t.Address) != n.Name:
 		return errors.New("the other witnesses have not accepted the address " + t.Address + " yet")
 	case needsAllVoters && n.firstUnhealthyPeer() != "":
-		return errors.New("the witness has no healthy connection to " + n.firstUnhealthyPeer())
+		return errors.New("the reconfigured witness has no healthy connection to " + n.firstUnhealthyPeer())
 	}
 	return nil
 }

@@ -210,7 +210,7 @@ func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
 			c.unknownResult(a, "the witness that was assigned to the power action did not report a result in time. "+
-				"The action is no longer needed and will not be retried"))
+				"The host's power state is unknown. The action is no longer needed and will not be retried"))
 	}
 	return out
 }

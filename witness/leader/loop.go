@@ -130,6 +130,11 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 		return false
 	}
 	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
+		if code := entry.ErrorCode(err); code == entry.CodeRefused || code == entry.CodeInvalid {
+			l.Log.Warn("the final safety check rejected a decision of the Raft leader, so no action was taken",
+				"cluster", decisionCmd.Decision.Cluster, "decided_by_rule", decisionCmd.Decision.Rule, "err", err)
+			return false
+		}
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
 	l.Log.Warn("the Raft leader could not commit a change to the Raft log. "+

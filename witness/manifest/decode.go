@@ -348,7 +348,7 @@ func (d *decoder) forEachPair(node *yaml.Node, path string, visit func(key, val 
 			return
 		}
 		if len(key.Value) > maxKey {
-			d.addError(key, path, "a key has %d bytes, but the limit is %d", len(key.Value), maxKey)
+			d.addError(key, path, "the name of a YAML key has %d bytes, but the limit is %d", len(key.Value), maxKey)
 			continue
 		}
 		keyPath := key.Value

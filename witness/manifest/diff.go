@@ -25,7 +25,7 @@ const (
 // only shows that the value has changed.
 type Change struct {
 	Op     string `json:"op" enum:"added,removed,changed"`
-	Object string `json:"what" doc:"object or setting that changes, such as: cluster demo, member pg1: port"`
+	Object string `json:"what" doc:"object or setting that changes, such as 'cluster demo, member pg1: port'"`
 	Old    string `json:"old,omitempty"`
 	New    string `json:"new,omitempty"`
 
@@ -233,6 +233,9 @@ func formatValue(v reflect.Value) string {
 			return "unreadable: " + err.Error()
 		}
 		return string(out)
+	}
+	if v.Kind() == reflect.Pointer && v.Elem().Kind() == reflect.Struct && !v.Elem().IsZero() {
+		return summarizeValue(v.Elem())
 	}
 	if v.Kind() == reflect.Slice {
 		items := make([]string, v.Len())

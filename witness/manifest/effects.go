@@ -7,8 +7,9 @@ var changeEffects = map[string]string{
 	"+sites":       "hosts and witnesses can be assigned to this site",
 	"-sites":       "hosts and witnesses can no longer be assigned to this site",
 	"sites.region": "`region` is for information only and changes no behavior",
-	"sites.jurisdiction": "the jurisdiction is used for data residency rules. DNS pools with `routing_policy: " +
-		"network` also use it to choose a fallback site",
+	"sites.jurisdiction": "the jurisdiction is used for data residency rules. " +
+		"If a site has no healthy target, DNS pools with `routing_policy: network` prefer another site in the same " +
+		"jurisdiction",
 	"sites.egress_price": "this price is used only to show the cost of the replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
@@ -31,8 +32,8 @@ var changeEffects = map[string]string{
 	"hosts.power_feeds":   "this setting is used only to draw the topology and to find single points of failure",
 	"hosts.nat_addresses": "the witnesses treat requests from these NAT addresses as requests from this host",
 	"hosts.uplinks":       "this setting is used only to draw the topology and to find single points of failure",
-	"hosts.hypervisor": "this setting marks the host as a VM. " +
-		"A failover relies on a VM's watchdog only if the cluster sets `guest_watchdog: assume`",
+	"hosts.hypervisor": "this setting marks the host as a VM. A watchdog cannot reset a paused VM, so by default a " +
+		"failover does not rely on a VM's watchdog (see `guest_watchdog`)",
 	"hosts.depends_on": "the services that use this host also depend on these components",
 	"hosts.fence": "the host is fenced with these devices from now on. " +
 		"Test them with `witnessctl fence test HOST`",
@@ -70,8 +71,10 @@ var changeEffects = map[string]string{
 		"second user",
 	"clusters.approval_timeout": "a fencing or switchover request expires if no second user approves it " +
 		"within this time",
-	"clusters.fence_limit":  "this setting limits how often a host can be fenced without an operator's override",
-	"clusters.fence_window": "this setting limits how often a host can be fenced without an operator's override",
+	"clusters.fence_limit": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default), " +
+		"unless an operator overrides the limit",
+	"clusters.fence_window": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default), " +
+		"unless an operator overrides the limit",
 	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
 		"a failover",
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
@@ -82,10 +85,11 @@ var changeEffects = map[string]string{
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
 		"corosync-qnetd. That includes the known defects of corosync-qnetd",
 	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
-		"Each member keeps using the previous `ttl` until it starts a new session with the witnesses",
+		"Each member keeps using the previous `ttl` until it starts a new session, for example when its agent restarts",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
-	"clusters.self_fencing": "a failover relies on this self-fencing method to stop the old primary. If the cluster " +
-		"has `fencing: self`, only members that use this method can be promoted",
+	"clusters.self_fencing": "with `watchdog`, a failover trusts only a hardware watchdog to self-fence the old " +
+		"primary. With `software`, it also trusts witness-agent alone, which risks split-brain. " +
+		"If the cluster has `fencing: self`, only members with a trusted method can be promoted",
 	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
@@ -95,7 +99,7 @@ var changeEffects = map[string]string{
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
 	"clusters.sentinel_name":   "Sentinel clients find the cluster only under the new master name",
 	"clusters.service_addresses": "the witnesses announce a service address to the routers if it has `method: bgp`. " +
-		"If the address is a virtual IP, you must also configure it in agent.yaml",
+		"If the address has `method: vip`, you must also configure it in agent.yaml",
 	"clusters.depends_on": "in a recovery plan, the clusters in `depends_on` switch over or fail over before this " +
 		"cluster does",
 	"clusters.drift": "this setting controls the alerts about configuration differences between the members. " +
@@ -113,7 +117,7 @@ var changeEffects = map[string]string{
 		"primary. While it is a replica, they are served under the replicas' DNS name",
 
 	"+tiers":                 "clusters can be assigned to this tier",
-	"-tiers":                 "clusters can no longer be assigned to this tier",
+	"-tiers":                 "the tier is removed, so clusters can no longer be assigned to it",
 	"tiers.rto":              "this RTO is the target for the downtime of a failover in this tier",
 	"tiers.rpo":              "this RPO is the target for the data loss of a failover in this tier",
 	"tiers.approval":         "`approval` controls which requests in this tier need approval from a second user",
@@ -133,7 +137,7 @@ var changeEffects = map[string]string{
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",
 	"third_parties":       "this setting describes the third party, and does not affect failovers",
-	"third_parties.check": "this health check determines the status of the third party",
+	"third_parties.check": "this health check shows whether the external provider is up",
 
 	"+services": "the service appears in `witnessctl service list`. " +
 		"Its clusters inherit the service's tier, unless they have their own tier",
@@ -143,7 +147,8 @@ var changeEffects = map[string]string{
 		"The service's clusters inherit the tier, unless they have their own tier",
 	"services.depends_on": "the status of the service depends on these components. " +
 		"The listed clusters inherit the service's tier, unless they have their own tier",
-	"services.environment": "`environment` marks whether the service is in production",
+	"services.environment": "the risk report and the safety checks of network drills depend on whether the service " +
+		"is in production",
 	"services.residency": "only members in the allowed jurisdictions can be promoted. A primary that is already " +
 		"running in another jurisdiction is not stopped",
 	"services.rto": "this RTO is the target for the downtime of the service",
@@ -156,7 +161,8 @@ var changeEffects = map[string]string{
 	"zones.admin":        "this contact appears in the SOA record of the zone",
 	"zones.ttl":          "clients can cache a DNS response for this long",
 	"zones.negative_ttl": "clients can cache a negative DNS response (NXDOMAIN) for this long",
-	"zones.ns":           "resolvers query these name servers. The parent zone must list the same servers",
+	"zones.ns": "resolvers use the new list of name servers. Update the NS and glue records in the parent " +
+		"zone to match",
 	"zones.parent_servers": "the witnesses ask these servers whether the parent zone has the DS record of a new " +
 		"DNSSEC key",
 	"+zones.records": "the record is served immediately",
@@ -176,12 +182,13 @@ var changeEffects = map[string]string{
 		"health check",
 	"pools.min_up": "an operator can take a target out of service only if at least this many healthy " +
 		"targets remain",
-	"pools.below_min_up": "`below_min_up` controls the DNS response when fewer than `min_up` targets are healthy",
-	"pools.check":        "the witnesses check the health of the pool's targets with the new settings",
-	"pools.dns_policy":   "the witnesses answer DNS queries for this pool with the new policy",
-	"+pools.targets":     "the target is included in DNS responses while it is healthy",
-	"-pools.targets":     "the target is no longer included in DNS responses",
-	"pools.targets":      "DNS responses for the pool use the new settings of this target",
+	"pools.below_min_up": "this setting applies when fewer than `min_up` targets are healthy. " +
+		"With `all`, DNS then returns unhealthy targets too. By default, it returns only the healthy ones",
+	"pools.check":      "the witnesses check the health of the pool's targets with the new settings",
+	"pools.dns_policy": "the witnesses answer DNS queries for this pool with the new policy",
+	"+pools.targets":   "the target is included in DNS responses while it is healthy",
+	"-pools.targets":   "the target is no longer included in DNS responses",
+	"pools.targets":    "DNS responses for the pool use the new settings of this target",
 
 	"+external_records": "the witnesses create this record at the DNS provider and keep it up to date",
 	"-external_records": "the record stays at the DNS provider, but is no longer updated after a failover",
@@ -191,7 +198,7 @@ var changeEffects = map[string]string{
 		"The old record stays at the DNS provider and is no longer updated",
 	"external_records.provider": "the witnesses create a new DNS record. " +
 		"The old record stays at the DNS provider and is no longer updated",
-	"external_records.cluster": "the record points to the primary of this cluster",
+	"external_records.cluster": "the record points to the primary of the newly selected cluster",
 	"external_records.pool":    "the record points to the targets of this pool",
 	"external_records.ttl":     "clients can cache a DNS response for this long",
 
@@ -210,8 +217,9 @@ var changeEffects = map[string]string{
 	"+routers": "the witnesses connect to this router, and announce their routes to it",
 	"-routers": "the witnesses close their BGP sessions with this router, so it no longer receives their routes",
 	"routers":  "the BGP sessions with this router may restart, which can interrupt its routes",
-	"routers.site": "the router's site is used to find single points of failure. The witnesses at that site are also " +
-		"expected to reach the service addresses in their checks. The BGP sessions do not change",
+	"routers.site": "the router's site is used to find single points of failure. " +
+		"It also determines which witnesses must be able to reach the service addresses. " +
+		"The BGP sessions do not change",
 
 	"+witnesses": "these settings of the witness are used only for analysis. " +
 		"They help to find single points of failure and to predict the impact of a site failure",
@@ -253,8 +261,8 @@ var changeEffects = map[string]string{
 	"-rules": "the rule no longer blocks any plan step",
 	"rules":  "the steps of recovery plans are checked against the changed rule",
 
-	"+drills": "if the drill has an `interval`, it runs automatically in its next available time window. To see " +
-		"when it runs next, use `witnessctl drill list`",
+	"+drills": "drills with an `interval` run automatically. To see when this drill runs next, use `witnessctl drill " +
+		"list`",
 	"-drills": "the drill no longer runs. Its results are kept",
 	"drills":  "the drill runs with the new settings. `witnessctl drill list` shows its next run",
 

@@ -61,8 +61,7 @@ func (tx Tx) applySettingsChange(c ApplianceSettingsChange) {
 	step, ok := settingsSteps[c.Step]
 	if !ok || c.Node == "" {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"internal error: the record of a settings change has no witness name or an unknown step. "+
-				"Please report this bug")
+			"internal error: the record of a settings change is invalid. Please report this bug")
 		return
 	}
 	truncate := func(s string) string { return textutil.Truncate(s, textutil.MaxNoteBytes) }
@@ -158,8 +157,7 @@ func (tx Tx) applyApplianceUpdate(c ApplianceUpdate) {
 	step, ok := versionSteps[c.Step]
 	if !ok || c.Node == "" {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"internal error: the record of an upgrade has no witness name or an unknown step. "+
-				"Please report this bug")
+			"internal error: the record of an upgrade is invalid. Please report this bug")
 		return
 	}
 	for _, s := range []*string{&c.Node, &c.Version, &c.PreviousVersion, &c.KeyID} {

@@ -144,7 +144,7 @@ func (j *changeEvaluator) findWitness(name string) *Witness {
 func (j *changeEvaluator) recordViolation(rule string, overridable bool, format string, args ...any) {
 	if overridable && slices.Contains(j.change.Override, rule) {
 		j.result.Warnings = append(j.result.Warnings,
-			rule+" was overridden. The risk remains: "+fmt.Sprintf(format, args...))
+			"safety rule "+rule+" was overridden. The risk remains: "+fmt.Sprintf(format, args...))
 		return
 	}
 	if j.result.Rule == "" {
@@ -177,9 +177,9 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 			after.Voters, MaxVoters)
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,
-			"after this change, a single witness failure would cause a loss of quorum. Without the change, %d of the "+
-				"%d voting witnesses can fail safely. Add a witness first, or use `witnessctl witness "+
-				"replace`", before.FailureTolerance, before.Voters)
+			"after this change, a single witness failure would cause a loss of quorum. "+
+				"Currently, %d of the %d voting witnesses can fail safely. "+
+				"Add a witness first, or use `witnessctl witness replace`", before.FailureTolerance, before.Voters)
 	}
 }
 
@@ -277,9 +277,9 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 	if down < 0 || quorum.Alive > (quorum.Voters+1)/2 {
 		return nil
 	}
-	return fmt.Errorf("%s is down, so the new witness %s cannot become a voter yet. With one more voter, the quorum "+
-		"would depend on the new witness staying up. Start %[1]s first, or remove it with `witnessctl witness remove "+
-		"%[1]s`", j.members[down].Name, name)
+	return fmt.Errorf("%s is down, so the new witness %s cannot become a voter yet. "+
+		"Another voter would raise the number of votes needed, so a failure of the new witness would cause a loss of "+
+		"quorum. Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 
 // evaluateRemoveOrDemote simulates demoting a witness for OpDemote, and removing it for any other

@@ -189,8 +189,8 @@ func (tx Tx) applyCA(c CA) {
 	switch {
 	case !isValidSize || !isKeySealed || hasPlaintextGossipKey:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot store the certificate authority (CA) of the witnesses. Either its certificate or key is missing "+
-				"or too large, or a key is not encrypted")
+			"cannot store the certificate authority (CA) of the witnesses. "+
+				"The CA data is incomplete, too large or unencrypted")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
 		tx.Err = entry.Errorf(entry.CodeConflict,
@@ -227,16 +227,18 @@ func (tx Tx) applyInvite(c Invite) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"the invitation is invalid. A witness name must have at most 63 characters")
 	case len(c.By) > textutil.MaxNameBytes:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The name of its creator is too long")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot create the invitation, because your user name is too long")
 	case len(c.Hash) != 64:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. The hash of its secret is malformed")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: the generated invitation is invalid. "+
+			"Please report this bug")
 	case tx.State.authority == nil:
 		tx.Err = entry.Errorf(entry.CodeRefused,
 			"cannot create an invitation, because the witness cluster has no built-in CA. "+
 				"Give the new witness a certificate from your own CA, start it with `join: true`, "+
 				"and run `witnessctl witness add`")
 	case tx.State.Invitation(c.Hash) != nil:
-		tx.Err = entry.Errorf(entry.CodeConflict, "this invitation already exists")
+		tx.Err = entry.Errorf(entry.CodeConflict, "an invitation with the same token already exists. "+
+			"Repeat the command to get a new token")
 	case tx.State.invites.Len() >= maxInvites:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the limit of %d invitations is reached. "+
 			"An invitation counts toward the limit until one day after it expires. Try again later", maxInvites)
@@ -387,7 +389,8 @@ func (tx Tx) applyCertificate(cert Certificate) {
 	tx.pruneCertificates(&cert, !known)
 	if !known && tx.State.certificates.Len() >= maxCertificates {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"cannot record another certificate, because the limit of %d valid certificates is reached", maxCertificates)
+			"cannot add another certificate, because the limit of %d valid certificates is reached. "+
+				"Expired certificates do not count", maxCertificates)
 		return
 	}
 	tx.State.certificates = tx.State.certificates.Set(cert.Serial, &cert)
@@ -469,7 +472,8 @@ func (c *Certificate) RenewalRemedies() []api.Remedy {
 		return []api.Remedy{
 			{
 				Text: "issue a new certificate for the nodes of cluster " + c.Name +
-					". This command needs a copy of corosync.conf from one of the nodes:",
+					". Adopting the cluster again issues the certificate. " +
+					"You need a copy of corosync.conf from one of the nodes:",
 				Command: "witnessctl cluster adopt --corosync corosync.conf",
 			},
 		}

@@ -127,7 +127,8 @@ func sharedResourceRisks(kind string, groups map[string][]string, voters int, im
 				"because only %d of %d witnesses %s left. Move one of these witnesses",
 				strings.Join(names, " and "), resource, remaining, voters, textutil.IsOrAre(remaining))
 		} else {
-			risk.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left, which is still a quorum",
+			risk.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left, which is still a quorum. "+
+				"Separate these witnesses if you can, so that they do not fail together",
 				strings.Join(names, " and "), resource, remaining, voters, textutil.IsOrAre(remaining))
 		}
 		out = append(out, risk)

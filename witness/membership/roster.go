@@ -139,10 +139,11 @@ func (tx Tx) applyNodeKey(c NodeKey) {
 	switch {
 	case tx.State.nodeKeys.Len() >= maxNodeKeys:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot store the public key of a witness, because the limit of %d keys is reached", maxNodeKeys)
+			"cannot store the public key of a witness, because keys are already stored for %d witnesses, which is "+
+				"the limit", maxNodeKeys)
 	case c.Node == "" || c.PublicKey == "" || len(c.Node)+len(c.PublicKey) > entry.MaxKeyText:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot store the public key of a witness, because the key or the witness name is invalid")
+			"internal error: a witness sent an invalid record of its public key. Please report this bug")
 	case tx.State.WitnessRemovalIndex(c.Node) != 0:
 		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed from the witness cluster", c.Node)
 	case known == c.PublicKey:

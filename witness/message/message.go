@@ -132,8 +132,8 @@ func (m *Message) UnmarshalJSON(raw []byte) error {
 		return err
 	}
 	if s.Code == "" || !bytes.HasPrefix(s.Fields, []byte("{")) {
-		return fmt.Errorf("cannot read a message, because its code or its fields are missing. "+
-			"Its data is %.100s", raw)
+		return fmt.Errorf("the stored text of an event or result is damaged. Report this as a bug, and include this "+
+			"data: %.100s", raw)
 	}
 	*m = Message{code: s.Code, data: string(encodeValue(s.Fields))}
 	return nil

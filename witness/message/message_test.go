@@ -26,7 +26,7 @@ func TestRenderAfterRoundTrip(t *testing.T) {
 		"":                   None,
 		"a\uFFFD<b>":         Text("a\xff<b>"),
 		"{{.text}}":          New("audit.note", "text", "{{.text}}"),
-		"a, b and 1 more; c": Join([]Message{JoinFirst([]string{"a", "b", "c"}, 2), Text("c")}),
+		"a, b and 1 more. C": Join([]Message{JoinFirst([]string{"a", "b", "c"}, 2), Text("c")}),
 		"about 1m30s":        New("witness.age", "age_seconds", 90*time.Second, "estimated", true),
 		"add version 18446744073709551615 of the encryption key for secrets": New("command.data-key",
 			"key", uint64(math.MaxUint64)),

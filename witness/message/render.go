@@ -10,6 +10,7 @@ import (
 	"sync"
 	"text/template"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quorate/quorate/internal/textutil"
 )
@@ -55,6 +56,7 @@ var templateFuncs = template.FuncMap{
 	"days":       textutil.FormatDays,
 	"join":       strings.Join,
 	"list":       joinWithAnd,
+	"sentences":  joinSentences,
 	"trimPrefix": strings.TrimPrefix,
 	"trimSuffix": strings.TrimSuffix,
 	"domain":     func(name string) string { return strings.TrimSuffix(name, ".") },
@@ -71,6 +73,20 @@ func joinWithAnd(names []string) string {
 		return strings.Join(names[:last], ", ") + " and " + names[last]
 	}
 	return strings.Join(names, "")
+}
+
+// joinSentences separates the items with periods. It capitalizes all items but the first, so they
+// must not start with a name.
+func joinSentences(items []string) string {
+	var text strings.Builder
+	for i, item := range items {
+		if i > 0 && item != "" {
+			first, size := utf8.DecodeRuneInString(item)
+			item = ". " + strings.ToUpper(string(first)) + item[size:]
+		}
+		text.WriteString(item)
+	}
+	return text.String()
 }
 
 // String renders the message in English. If this version cannot render the message, for example in

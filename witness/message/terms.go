@@ -44,9 +44,10 @@ func ActionName(kind string) string {
 var signalClauses = map[string]struct{ down, up string }{
 	"reach":   {"%s is unreachable", "%s is reachable"},
 	"session": {"%s is disconnected", "%s is connected"},
-	"renewal": {"the lease renewal for %s is overdue", "the lease renewal for %s is on time"},
+	"renewal": {"the lease renewal for %s is overdue", "the lease renewal for %s is on time again"},
 	"overloaded": {
-		"it is overloaded and may fail to receive requests from %s", "it can receive requests from %s again",
+		"it is overloaded and may fail to receive requests from %s", "it is no longer too overloaded to receive " +
+			"requests from %s",
 	},
 }
 

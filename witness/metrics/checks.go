@@ -36,8 +36,8 @@ func NewCheckCollector(node witness.Node, checker Checker) prometheus.Collector 
 			"The 'state' label is healthy, degraded, unknown, suspect, split-brain "+
 			"or down.", "check", "driver", "state"),
 		"replication_lag_bytes": newGauge("Replication lag of the replica in bytes, based on the members' reports. "+
-			"The real lag may be higher. For clusters of kind 'lease', the unit is that of the replication position "+
-			"that the members report, which may not be bytes.",
+			"The real lag may be higher. Members of a cluster configured with 'kind: lease' may report another "+
+			"unit, such as transactions.",
 			"cluster", "member"),
 		"replication_lag_seconds": newGauge("Replication lag of the replica, "+
 			"measured as the age of the oldest write that it is missing. "+

@@ -73,7 +73,7 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"quota_used_ratio": newGauge("Quota usage for the resource in the 'resource' label, from 0 to 1 (exhausted). "+
-			"The value is for the fullest quota, which is either one client's quota or the total for all clients.",
+			"Quotas apply per client and in total. The metric shows the highest usage among them.",
 			"port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),
@@ -98,7 +98,8 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of differences between the witnesses (drift) and expiring certificates. "+
+		"drift_findings": newGauge("Number of problems found on the witnesses, such as expiring certificates or "+
+			"settings that differ (drift). "+
 			"The 'id' label names the kind of problem.", "id"),
 	}, func(put sink) {
 		count := map[string]float64{}

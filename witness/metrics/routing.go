@@ -17,7 +17,8 @@ var routingMetrics = map[string]metric{
 		"least one router.", "address", "cluster"),
 	"dns_anycast_member": newGauge("1 if this witness serves DNS queries at the anycast address.", "address"),
 	"service_address_check": newGauge("Result of this witness's last check of the service address. "+
-		"The value is 1 for the current result. The 'result' label is passed, not-verified, failed or unknown.",
+		"The series with the value 1 has the result in its 'result' label: passed, not-verified (an unidentified "+
+		"server accepts connections), failed or unknown.",
 		"address", "cluster", "method", "result"),
 }
 

@@ -12,8 +12,8 @@ import (
 )
 
 var serviceMetrics = map[string]metric{
-	"service_status": newGauge("Current status of the business service. The value is 1 for the current status, which "+
-		"is in the 'status' label. A service has the worst status of its "+
+	"service_status": newGauge("Current status of the business service. Read it from the 'status' label of the "+
+		"series with the value 1. A service has the worst status of its "+
 		"dependencies.", "service", "tier", "environment", "status"),
 	"service_rto_seconds": newGauge("Recovery time objective of the service. Absent if it has none.", "service"),
 	"service_rpo_seconds": newGauge("Recovery point objective of the service. Absent if it has none.", "service"),

@@ -17,7 +17,8 @@ import (
 
 var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
-		"Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause",
+		"Health status of the witness cluster. The value is 0 if protected, 3 if unprotected (quorum is at risk) "+
+			"and 7 if down.", "status", "cause",
 	),
 	"witness_healthy": newGauge("1 if the witness named in the label responds to the scraped witness and can store "+
 		"the Raft log. If the value is 0, the cause label gives the reason.", "witness", "cause"),

@@ -140,7 +140,7 @@ func (tx Tx) applyDecision(decision Decision) {
 	}
 	for _, name := range decision.Chosen {
 		if !tx.State.mayChooseTarget(old, name, decision.Up) {
-			tx.Err = entry.Unsafef("target %s of pool %s is not healthy and cannot be included in DNS responses",
+			tx.Err = entry.Unsafef("an automatic DNS update was skipped, because target %s of pool %s is not healthy",
 				name, decision.Pool)
 			return
 		}
@@ -269,9 +269,10 @@ func (tx Tx) checkOverride(p *Pool, req OverrideRequest) *entry.Error {
 			req.State, strings.Join(overrideStates, ", "))
 	case req.Duration < 0:
 		return entry.Errorf(entry.CodeInvalid, "the duration of an override cannot be negative")
-	case strings.TrimSpace(req.Reason) == "" || strings.TrimSpace(req.By) == "":
-		return entry.Errorf(entry.CodeInvalid,
-			"an override requires a user name and a reason, which are recorded in the event log")
+	case strings.TrimSpace(req.Reason) == "":
+		return entry.Errorf(entry.CodeInvalid, "an override requires a reason (--reason) for the event log")
+	case strings.TrimSpace(req.By) == "":
+		return entry.Errorf(entry.CodeInvalid, "an override requires a user name (--by) for the event log")
 	case req.State == entry.OverridePrepare && req.Target != "":
 		return entry.Errorf(entry.CodeInvalid,
 			"the override `prepare` does not accept a target, because it lowers the DNS TTL of a whole pool. "+
@@ -281,7 +282,8 @@ func (tx Tx) checkOverride(p *Pool, req OverrideRequest) *entry.Error {
 			"the overrides `hold` and `release` do not accept a target. "+
 				"They freeze and unfreeze the DNS responses of a whole pool. Omit the target")
 	case req.State == entry.OverrideRelease && hold == nil:
-		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold, so there is nothing to release", p.Name)
+		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold. `release` only ends an earlier `hold` "+
+			"override", p.Name)
 	case hold != nil && !isHoldOrRelease:
 		return entry.Refusedf("pool.on-hold", "cannot change pool %s because %s put it on hold (comment: %s). "+
 			"A hold freezes the pool's DNS responses. "+

@@ -62,7 +62,7 @@ func Decide(v View, p *Pool) Decision {
 		if up, reason := evaluateTarget(v, p, t); up {
 			next.Up = append(next.Up, t.Name)
 		} else {
-			down = append(down, "Target "+t.Name+" is down: "+reason)
+			down = append(down, "Target "+t.Name+" is marked down: "+reason)
 		}
 	}
 	var reason string
@@ -191,7 +191,7 @@ func describeEmptyResponse(p *Pool) string {
 var routingDescriptions = map[string]string{
 	RoutingAll:      "to all clients",
 	RoutingWeighted: "by weight (each client subnet gets one target)",
-	RoutingNetwork:  "that are selected for each client's subnet",
+	RoutingNetwork:  "according to each client's subnet",
 }
 
 // choosePriority returns the priority whose targets DNS should return for an ordered pool, and a
@@ -235,8 +235,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 			)
 		}
 	}
-	return best, fmt.Sprintf(". This is a failback, because a target with the preferred priority %d is "+
-		"healthy again", best)
+	return best, fmt.Sprintf(". This is a failback to the preferred priority %d, which is healthy again", best)
 }
 
 // Two rules take precedence over the health checks of a pool. With "below_min_up: all", DNS keeps

@@ -28,7 +28,7 @@ func TestInvalidOverridesAreRefused(t *testing.T) {
 		},
 		{
 			pool.OverrideRequest{Pool: "web", Target: "a", State: "down", By: "anna"},
-			"requires a user name and a reason",
+			"requires a reason",
 		},
 		{
 			pool.OverrideRequest{Pool: "web", Target: "a", State: "prepare", By: "anna", Reason: "x"},

@@ -138,7 +138,8 @@ func (e *Execution) validateSteps() *entry.Error {
 			maxExecutionSteps, maxClusters)
 	}
 	if e.Mode == ModeAfterFailover && len(e.Targets) != 1 {
-		return entry.Errorf(entry.CodeInvalid, "an execution that follows a failover must have exactly one cluster")
+		return entry.Errorf(entry.CodeInvalid, "internal error: the plan steps that run after a failover must be "+
+			"for exactly one cluster. Report this bug")
 	}
 	seen := map[string]bool{}
 	for _, s := range e.Steps {
@@ -191,7 +192,8 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.TruncateName(target.Cluster))
 		case execution.Mode == ModeAfterFailover && coveredEpoch > target.Epoch:
 			return entry.Errorf(entry.CodeConflict,
-				"the follow-up steps for this failover or switchover of %s have already been started", target.Cluster)
+				"the plan steps for this change of primary in %s have already been started. No action is needed",
+				target.Cluster)
 		case execution.Mode == ModeAfterFailover:
 		case cl.Traits().SinglePrimary && cl.Epoch != target.Epoch:
 			return entry.Errorf(entry.CodeConflict, "the plan was not started, "+
@@ -213,10 +215,11 @@ func (tx Tx) editOpenStep(id uint64, step string, states ...string) (*Execution,
 	case e == nil || e.Step(step) == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q",
 			id, textutil.TruncateName(step))
-	case !e.IsOpen() || !slices.Contains(states, e.Step(step).State):
+	case !e.IsOpen():
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already ended", id)
+	case !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"step %q of execution %d cannot be started, approved or completed now. Either the execution has ended, "+
-				"or the step's state (%s) does not allow it",
+			"step %q of execution %d is not waiting for this action. The step's state is %s",
 			step, id, e.Step(step).State)
 	default:
 		e = e.clone()
@@ -338,7 +341,8 @@ func (tx Tx) endStep(c EndStep) {
 				"It came from the agent on %q, which was not asked to run that step",
 			s.ID, e.ID, textutil.TruncateName(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "an approval step can be completed only by a user's approval")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: refused to complete an approval step without a "+
+			"user's approval. Report this bug")
 	default:
 		// Only the state machine itself may set Cause, which replaces the outcome's text.
 		c.Outcome.Cause = message.None

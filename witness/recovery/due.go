@@ -132,8 +132,8 @@ func (w *projection) decideStepStart(step *Step, waited time.Duration) entry.Com
 	if step.Undoes == "" && waited > maxStepDelay && affectsService {
 		return failWith(Outcome{
 			Rule: "step.late",
-			Text: fmt.Sprintf("the step was not started, because it is %s overdue. "+
-				"The witnesses had no Raft leader for a long time, and the cluster may have changed since then",
+			Text: fmt.Sprintf("the step should have started %s ago, but the witnesses had no Raft leader. It was "+
+				"not run, because the cluster may have changed in the meantime",
 				textutil.FormatAge(waited)),
 		})
 	}
@@ -283,7 +283,7 @@ func (v View) StepProgress(execution *Execution, step *Step) (o Outcome, over bo
 	case step.Agent != "":
 		return stepWaiting("waiting for a response from the agent on %s", step.Agent)
 	case step.Endpoint != "":
-		return stepWaiting("waiting for endpoint %s to finish the step", step.Endpoint)
+		return stepWaiting("waiting for endpoint %q to finish the step", step.Endpoint)
 	case step.Kind == StepDrill:
 		return stepWaiting("%s", step.Message)
 	case step.ID == AlertAckStepID:
@@ -295,7 +295,8 @@ func (v View) StepProgress(execution *Execution, step *Step) (o Outcome, over bo
 			len(step.Approvals), max(step.RequiredApprovals, 1), execution.ID)
 		// PreparedChange is set for as long as the cluster's DNS names have their low TTL.
 	case step.hasAction(StepDNS, DNSLowerTTL) && c.PreparedChange == nil:
-		return Outcome{Text: "the DNS TTL of " + c.Name + " was reset to its normal value too early. " +
+		return Outcome{Text: "the DNS TTL of " + c.Name + " was lowered, but went back to normal before this step " +
+			"finished. " +
 			"Clients may still have DNS responses cached with the long TTL. Run the plan again"}, true
 	case v.ChecksSecondaries(step):
 		return stepWaiting("waiting for the secondary DNS servers to serve the lowered TTL. "+
@@ -342,7 +343,8 @@ func (v View) requestProgress(execution *Execution, step *Step, c *cluster.Clust
 			return stepWaiting("request %d needs approval from a second user. "+
 				"To approve, run `witnessctl fence approve %[1]d --reason TEXT`", request.ID)
 		case request.IsOpen():
-			return stepWaiting("waiting for request %d (status: %s). Run `witnessctl events` to follow its progress",
+			return stepWaiting("waiting for the witnesses to carry out this step (request %d, status: %s). Run "+
+				"`witnessctl events` to follow its progress",
 				request.ID, request.Status)
 		case needsPromotion && request.Status == cluster.StatusFailed && c.Epoch == step.Epoch:
 			// If the host is off after all, its lease expires, and the failover continues
@@ -357,7 +359,7 @@ func (v View) requestProgress(execution *Execution, step *Step, c *cluster.Clust
 	}
 	if step.Kind == StepFence {
 		return Outcome{
-			Text: fmt.Sprintf("the result of request %d is no longer stored. "+
+			Text: fmt.Sprintf("the outcome is unknown, because this step's fence request %d is no longer stored. "+
 				"Run `witnessctl fence status` to see the state of %s", step.Request, step.Host),
 		}, true
 	}
@@ -461,9 +463,11 @@ func (v View) DescribeRejoin(c *cluster.Cluster, members []string) (haveRejoined
 		}
 		advice := ""
 		if host := c.Spec.Member(member).Host; v.State.clusters.Host(host).IsBlocklisted() {
-			advice = ". Reboot that host, then run `witnessctl fence unblock " + host + " --reason TEXT`"
+			advice = ". Its host " + host + " may still be on the Ceph blocklist. " +
+				"Reboot that host, then run `witnessctl fence unblock " + host + " --reason TEXT`"
 		} else if v.State.clusters.Host(host).Fenced {
-			advice = ". Save any data that exists only on that host, then run `witnessctl fence on " + host +
+			advice = ". Rejoining can discard data that exists only on that host, so save such data first. To power " +
+				"the host on, run `witnessctl fence on " + host +
 				" --reason TEXT`"
 		}
 		return false, fmt.Sprintf("%s has not rejoined as a replica yet: %v%s", member, err, advice)

@@ -91,7 +91,7 @@ func TestFailures(t *testing.T) {
 		},
 		{"continue", "call", recovery.Completed, "ns", "the remaining steps"},
 		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s "},
-		{"stop", "hold", recovery.Stopped, "nn", "when the cause is resolved"},
+		{"stop", "hold", recovery.Stopped, "nn", "fix any problems"},
 	} {
 		r := newFixture(t, plan(c.onFailure))
 		r.failingStep = c.fails
@@ -161,7 +161,7 @@ func TestNextStepCoversOnlyRemainingClusters(t *testing.T) {
 	r.failingStep = "resume-pool"
 	must.Contain(t,
 		r.expectEnd(r.startExecution(recovery.StartRequest{Plan: "site"}), recovery.Stopped, "ns").Remediation.String(),
-		"run the plan again from its first step with `witnessctl plan run app --to s ")
+		"run the plan again from its first step, fix any problems and then use `witnessctl plan run app --to s ")
 }
 
 func TestAutomaticFailoverGetsOneFollowUp(t *testing.T) {

@@ -100,7 +100,7 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",
-			"cannot pause execution %d, because none of its remaining steps can safely be delayed. %s",
+			"cannot pause execution %d, because all of its remaining steps would run even during a pause. %s",
 			execution.ID, advice)
 	case left <= 0:
 		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. "+

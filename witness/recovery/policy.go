@@ -132,9 +132,9 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"this API request cannot switch over cluster %s, because it would bypass rule %s. "+
-						"Use `witnessctl switchover %s`, which "+
-						"checks the rule", c.Name, rule.Name, name))
+					"this API request cannot switch over cluster %s, because the configured rule %q applies. "+
+						"This API cannot check rules. Use `witnessctl switchover %s`, which checks them",
+					c.Name, rule.Name, name))
 			}
 		}
 	}

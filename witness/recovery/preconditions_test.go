@@ -25,7 +25,7 @@ func TestApprovalRequiresOtherUsers(t *testing.T) {
 	r.run(id, time.Minute)
 	r.ExpectRejected(r.approvalCommand(id, "gate", "anna", "admin"), "a different user must approve")
 	r.ExpectRejected(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}},
-		"only by a user's approval")
+		"without a user's approval")
 	r.ExpectRejected(recovery.StartStep{Execution: id, Step: "move", Epoch: 1, Target: "s"},
 		"The execution or the cluster changed")
 	r.MustApply(r.approvalCommand(id, "gate", "bob", "approver"))
@@ -101,7 +101,7 @@ func TestFreezeAddedDuringApprovalStopsPlan(t *testing.T) {
 	r.playRound()
 	r.MustApply(witness.Configure{Config: parseConfig(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)},
 		r.approvalCommand(id, "gate", "bob"))
-	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "freeze f")
+	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), `freeze "f"`)
 }
 
 // Rules are checked before the start, and again before a drain begins.
@@ -111,14 +111,14 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "a working postgres endpoint")
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "a working postgres entry")
 	r.standbys = []recovery.StandbyLag{{Member: "s", Measured: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0
-	r.expectRefusal(recovery.StartRequest{Plan: "app"}, "rule.db-first", "at south before step switchover-app",
+	r.expectRefusal(recovery.StartRequest{Plan: "app"}, "rule.db-first", "at south before step \"switchover-app\"",
 		"db has its primary at north")
 	r.expectRefusal(siteToSouth, "rule.one-stays", "requires 1 cluster to have the primary at north after step "+
-		"switchover-app. Clusters that meet this requirement: 0 of 2")
+		"\"switchover-app\". The requirement is met by 0 of the 2")
 	r.expectRefusal(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare",
 		"db has no available replica")
 
@@ -154,7 +154,7 @@ freezes: [{name: f, during: [soon]}]`),
 		`endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,
 		"exceeds its target_duration of 1m0s", `step "ask" could run while clients are blocked by the drain`,
 		"the RTO of cluster db is 30s",
-		`no step ends the drain "hold"`, "(in mode failover)",
+		`no step ends the drain "hold"`, "runs in mode `failover`",
 		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`,
 		"requires `site`", "`low-lag` requires", "freezes[0].during[0]")
 	cfg := parseConfig(t, "")

@@ -245,7 +245,7 @@ func (w *projection) isAtSite(c *cluster.Cluster, site string) (ok bool, status 
 	}
 	at := w.State.LocateMember(c.Spec, primary)
 	if w.poweredOff[at.Host] {
-		return false, "would lose its primary because of the power-off of " + at.Host
+		return false, "would lose its primary when " + at.Host + " is powered off"
 	}
 	return at.Site == site, "has its primary at " + at.Site
 }

@@ -25,7 +25,7 @@ func (w *projection) evaluateStorageRule(rule *RuleSpec, step *StepSpec) health.
 		Rule:    "rule." + rule.Name,
 		Verdict: health.VerdictOf(isMet),
 		Inputs:  "state=" + status.State,
-		Text: fmt.Sprintf("rule %s requires storage %s to be %s before step %s. Its state is %s. "+
+		Text: fmt.Sprintf("rule %s requires storage %s to be %s before step %q. The storage's state is %s. "+
 			"For details, run `witnessctl check list %[2]s`", rule.Name, rule.Check, required, step.ID, status.State),
 	}
 }

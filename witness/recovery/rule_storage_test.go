@@ -19,8 +19,8 @@ func TestStorageRule(t *testing.T) {
 	planned := recovery.StartRequest{Plan: "db"}
 	failover := recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}
 	for _, r.storageState = range []string{"suspect", "split-brain", "down"} {
-		r.expectRefusal(planned, "rule.storage", "Its state is "+r.storageState)
-		r.expectRefusal(failover, "rule.storage", "Its state is "+r.storageState)
+		r.expectRefusal(planned, "rule.storage", "The storage's state is "+r.storageState)
+		r.expectRefusal(failover, "rule.storage", "The storage's state is "+r.storageState)
 	}
 	powerOff := &cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", Status: cluster.StatusPending}
 	must.Equal(t, len(r.view().State.Refusals(r.view().Presence, powerOff)), 0, "the rule blocks fencing")
@@ -29,7 +29,7 @@ func TestStorageRule(t *testing.T) {
 	id := r.startExecution(planned)
 	r.run(id, time.Second)
 	r.storageState = api.StorageDegraded // A brick fails while the plan waits for the old TTL to expire.
-	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "Its state is degraded")
+	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "The storage's state is degraded")
 
 	r.expectRefusal(planned, "rule.storage")
 	r.run(r.startExecution(failover), 5*time.Minute)
@@ -40,7 +40,7 @@ func TestStorageRule(t *testing.T) {
 func TestUnknownStorageDoesNotBlockFailover(t *testing.T) {
 	r := newFixture(t, storageRule)
 	r.storageState = api.StorageUnknown
-	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.storage", "Its state is unknown")
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.storage", "The storage's state is unknown")
 	r.run(r.startExecution(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}), 5*time.Minute)
 	must.Equal(t, r.State().Cluster("db").Primary, "s")
 }

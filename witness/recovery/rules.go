@@ -36,7 +36,8 @@ func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding)
 				reason = ". Reason for the freeze: " + freeze.Reason
 			}
 			out = append(out, newRefusal("freeze."+freeze.Name,
-				"change freeze %s blocks planned changes to cluster %s %s. The time window of the freeze is %s%s",
+				"change freeze %q blocks planned changes to cluster %s. The freeze lasts %s. The time window of the "+
+					"freeze is %s%s",
 				freeze.Name, name, until, text, reason))
 			break
 		}
@@ -120,8 +121,8 @@ func (w *projection) evaluateRule(rule *RuleSpec, step *StepSpec, target string)
 		Rule:    "rule." + rule.Name,
 		Verdict: health.VerdictOf(met >= required),
 		Inputs:  fmt.Sprintf("met=%d at_least=%d", met, required),
-		Text: fmt.Sprintf("rule %s requires %s to %s %s step %s. Clusters that meet this requirement: %d of %d. "+
-			"Details: %s", rule.Name, textutil.FormatCount(required, "cluster"), requirement,
+		Text: fmt.Sprintf("rule %q requires %s to %s %s step %q. The requirement is met by %d of the %d "+
+			"that the rule covers: %s", rule.Name, textutil.FormatCount(required, "cluster"), requirement,
 			when, step.ID, met, len(statuses), textutil.JoinFirst(statuses, 5)),
 	}
 }
@@ -218,7 +219,7 @@ func (s StandbyLag) DescribeLag() string {
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
 		return fmt.Sprintf("%s behind at last report; time lag and sync state are unknown without a working "+
-			"postgres endpoint", textutil.FormatCount(s.LagBytes, "byte"))
+			"postgres entry in `endpoints`", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

@@ -301,7 +301,7 @@ func (v View) checkPrimaryChange(
 	case !c.Traits().SinglePrimary && execution.destinationOf(c.Name, step.To) == "":
 		return []health.Finding{
 			newRefusal("plan.target",
-				"a target is required for cluster %s, because only Pacemaker knows where its resources run. "+
+				"a target is required for cluster %s, because Quorate cannot choose one for a Pacemaker cluster. "+
 					"Name the target node or site with `--to`", c.Name),
 		}
 	}
@@ -309,14 +309,16 @@ func (v View) checkPrimaryChange(
 	if v.State.clusters.Host(host).IsBlocklisted() {
 		return []health.Finding{
 			newRefusal("switchover.target", "cannot promote %s, because its host %s may be on the Ceph blocklist. "+
-				"Reboot that host, then run `witnessctl fence unblock %[2]s --reason TEXT`", target, host),
+				"Reboot that host to close its old Ceph connections, then run `witnessctl fence unblock %[2]s "+
+				"--reason TEXT`", target, host),
 		}
 	}
 	if v.State.clusters.Host(host).Fenced {
 		return []health.Finding{
 			newRefusal("switchover.target", "cannot promote %s, because its host %s is powered off. "+
-				"Save any data that exists only on that host, "+
-				"then run `witnessctl fence on %[2]s --reason TEXT` to power it on",
+				"When the host rejoins, it can discard writes that exist only there. "+
+				"If you need them, copy its disk first. Then run `witnessctl fence on %[2]s --reason TEXT` to power "+
+				"it on",
 				target, host),
 		}
 	}
@@ -333,7 +335,8 @@ func (v View) checkPrimaryChange(
 	if host, isUnambiguous := v.hostToFence(execution, c, step, target); step.Kind == StepFailover && !isUnambiguous {
 		out = append(out, newRefusal("plan.failover",
 			"cannot fail over cluster %s in one step, because several nodes would have to be powered off. "+
-				"Write a plan with a fence step for each node", c.Name))
+				"Any node other than the target may be running the resources. Write a plan with a fence step for "+
+				"each of those nodes", c.Name))
 	} else if step.Kind == StepFailover && host != "" {
 		out = append(out, v.previewRefusals(execution.fenceRequest(step, host))...)
 	}

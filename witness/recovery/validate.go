@@ -169,7 +169,7 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 		c.AddMissing("site", rule.Site, path+".site", "site %q is not configured", rule.Site)
 	case rule.Site == "" && rule.Invariant == ConditionAtSite:
 		c.Add(path,
-			"rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay",
+			"rule %q requires `site`, because it has `invariant: at-site`. Name the site where the primary must stay",
 			rule.Name)
 	}
 	switch hasLimit := rule.MaxLagTime > 0 || rule.MaxLagBytes > 0; {

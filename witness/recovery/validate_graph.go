@@ -95,7 +95,7 @@ func (w *stepGraph) addError(s *StepSpec, format string, args ...any) {
 	w.reported[path+format] = true
 	suffix := ""
 	if w.mode != ModePlanned {
-		suffix = " (in mode " + w.mode + ")"
+		suffix = ". This error applies when the plan runs in mode `" + w.mode + "`"
 	}
 	w.Add(path, format+suffix, args...)
 }
@@ -254,7 +254,7 @@ func (w *stepGraph) hostsOffAfter(step *StepSpec, spec *cluster.ClusterSpec) map
 			return mayBeSameHost && w.runsAfter(powerOn, other)
 		})
 		if !isReversed {
-			off[cmp.Or(other.Host, "the primary in step "+other.ID)] = true
+			off[cmp.Or(other.Host, "the host that step `"+other.ID+"` fences")] = true
 		}
 	}
 	return off

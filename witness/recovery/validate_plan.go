@@ -188,8 +188,8 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster and no `endpoint` setting, because it uses the "+
-				"check `agent`")
+			c.addRequirement(path, step, "a corosync cluster and must not set `endpoint`, because its `checks` "+
+				"include `agent`")
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)
@@ -248,8 +248,8 @@ func (c checker) checkVerifyStep(path string, s *StepSpec, spec *cluster.Cluster
 	}
 	needsPostgres := slices.ContainsFunc(s.Checks, func(check string) bool { return check != CheckLoss })
 	if needsPostgres && len(clients) > 0 && clients[0].Driver != DriverPostgres {
-		c.addRequirement(path, s, "a postgres endpoint, because it lists checks other than `loss`. "+
-			"Remove those checks, or use a postgres endpoint")
+		c.addRequirement(path, s, "a postgres endpoint, because other endpoints can check only for data loss. "+
+			"Set `checks: [loss]`, or use a postgres endpoint")
 	}
 }
 
@@ -272,7 +272,7 @@ func (c checker) checkApprovalStep(path string, step *StepSpec) {
 	if step.RequiredApprovals < 0 || step.RequiredApprovals > maxApprovals || hasTooFewUsers {
 		suffix := ""
 		if listsOnlyUsers {
-			suffix = ", and must not exceed the number of listed approvers"
+			suffix = ", and must not exceed the number of names in `approvers`"
 		}
 		c.Add(path+".required_approvals",
 			"approval step %q cannot require %d approvals. The number must be between 1 and %d%s",

@@ -117,14 +117,14 @@ func (s *Keyring) DataKeyVersion() uint64 {
 func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"version %d of the encryption key was not added, because the next version must be %d. "+
-				"Another rotation may have finished first. Check `witnessctl secrets status` before you try again",
+			"another rotation may have finished first. This one would create key version %d, but the next version is "+
+				"%d. Check `witnessctl secrets status` before you try again",
 			c.Version, tx.State.DataKeyVersion()+1)
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"cannot rotate the encryption key, because %d old keys are still in use, which is the maximum. "+
+			"%d old keys are still in use, which is the maximum. "+
 				"Check `witnessctl secrets status`. To stop using the old keys, apply the configuration again with "+
 				"all its secrets", maxDataKeys)
 		return
@@ -134,8 +134,8 @@ func (tx Tx) addDataKey(c DataKey) {
 		hasPublicKey := tx.State.KeyUsers.WitnessPublicKey(wrapped.Node) != ""
 		if !hasPublicKey || !isValidKeyText(wrapped.Key) || seen[wrapped.Node] {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the encryption key for secrets was not changed. The new key cannot be shared with "+
-					"witness %s. Check `witnessctl secrets status`",
+				"the new key cannot be shared with witness %s. Its public key may not be registered. "+
+					"Check `witnessctl secrets status`",
 				wrapped.Node)
 			return
 		}
@@ -143,7 +143,7 @@ func (tx Tx) addDataKey(c DataKey) {
 	}
 	if len(c.Wrapped) == 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the encryption key for secrets was not changed, because no witness would be able to read the new key")
+			"the new key was shared with no witness. This is an internal error. Report it as a bug")
 		return
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)

@@ -64,8 +64,13 @@ func (c Component) Name() string {
 	return name
 }
 
-// Describe returns the component as it is written in a sentence, such as "third party okta".
-func (c Component) Describe() string { return c.Kind().noun() + " " + c.Name() }
+// Describe returns the component as it is written in a sentence, such as "host db1".
+func (c Component) Describe() string {
+	if c.Kind() == KindThirdParty { // Without quotes, a name such as "payments" reads as prose.
+		return c.Kind().noun() + ` "` + c.Name() + `"`
+	}
+	return c.Kind().noun() + " " + c.Name()
+}
 
 // noun returns the kind as it is written in a sentence.
 func (k Kind) noun() string {

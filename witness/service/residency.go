@@ -201,7 +201,7 @@ func (c *residencyValidator) checkCluster(
 	if at := slices.IndexFunc(c.specs.Sites, isPreferred); at >= 0 {
 		if name := c.excludedBy(c.primaries[spec.Name], c.specs.Sites[at].Jurisdiction); name != "" {
 			c.Add(path+".preferred_site", "cluster %q prefers site %q, where service %q does not allow a primary. "+
-				"Set `preferred_site` to a site in %s",
+				"Set `preferred_site` to a site whose `jurisdiction` is %s",
 				spec.Name, spec.PreferredSite, name, strings.Join(r.Allowed, " or "))
 		}
 	}
@@ -242,7 +242,7 @@ func (c *residencyValidator) checkMember(
 			"Remove the member and its data, or add %[3]s to `residency.replicas`",
 			m.Name, spec.Name, jurisdiction, forbidsReplica)
 	case forbidsPrimary != "" && !traits.SinglePrimary:
-		c.Add(path, "node %q of cluster %q is in %s. Service %q does not allow a primary there. "+
+		c.Add(path, "node %q of cluster %q is in jurisdiction %s. Service %q does not allow a primary there. "+
 			"The witnesses cannot prevent Pacemaker from running the service on that node. "+
 			"Remove the node, or add %[3]s to `residency.primary`", m.Name, spec.Name, jurisdiction, forbidsPrimary)
 	}

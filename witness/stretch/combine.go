@@ -91,7 +91,7 @@ func findReport(reports []Report, matches func(Report) bool) *Report {
 // decideState combines the recent reports, which are sorted with the newest observation first.
 func decideState(hosts []host.Host, recent []Report, layout api.StorageLayout) (state, text string) {
 	if len(recent) == 0 {
-		return api.StorageUnknown, "no agent has sent a recent report"
+		return api.StorageUnknown, "no agent on the storage hosts has recently reported the storage's state"
 	}
 	newest := findReport(recent, hasQuorum)
 	// A host without a quorum is merely isolated if another host has reached a quorum since.
@@ -115,7 +115,7 @@ func decideState(hosts []host.Host, recent []Report, layout api.StorageLayout) (
 		return api.StorageSuspect, "none of the reporting hosts can reach the storage quorum: " + unexplained.describe()
 	case unexplained != nil:
 		return api.StorageUnknown, unexplained.Host + " has lost the storage quorum. " +
-			"Since then, no other host has reported a working quorum"
+			"It is not yet known whether the other hosts still have a quorum"
 	case newest == nil:
 		return api.StorageUnknown, recent[0].describe()
 	}

@@ -243,7 +243,7 @@ func (sc *scene) chooseRows() {
 func (sc *scene) buildSummary(g *grid, points int) string {
 	what := textutil.FormatCount(len(sc.clusters), "cluster")
 	if sc.Site != "" {
-		what += " with a member at " + sc.Site
+		what += " (each with a member at " + sc.Site + ")"
 	}
 	if len(sc.Witnesses) > 0 {
 		what += " and " + textutil.FormatCount(len(sc.Witnesses), "witness")
@@ -261,7 +261,8 @@ func (sc *scene) buildSummary(g *grid, points int) string {
 		omitted = append(omitted, textutil.FormatCount(g.hiddenSites, "site"))
 	}
 	if len(omitted) > 0 {
-		text += fmt.Sprintf(" Not shown: %s. Filter by cluster or site to see them.", textutil.JoinFirst(omitted, 2))
+		text += fmt.Sprintf(" Not shown: %s. To see them, narrow the diagram to one cluster or site.",
+			textutil.JoinFirst(omitted, 2))
 	}
 	return text
 }

@@ -157,7 +157,7 @@ func TestMapOfManyClusters(t *testing.T) {
 	m, svg = drawMap(t, s, topology.MapOptions{Clusters: []string{"c300"}})
 	must.Contain(t, m.Summary+svg, "9 clusters, with", ">c001<", ">c902<")
 	m, _ = drawMap(t, s, topology.MapOptions{Site: "south"})
-	must.Contain(t, m.Summary, "858 clusters with a member at south")
+	must.Contain(t, m.Summary, "858 clusters (each with a member at south)")
 }
 
 // TestHostileNames checks that names are escaped and shortened, and that a forged shape cannot run

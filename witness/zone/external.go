@@ -200,7 +200,8 @@ func (tx Tx) planExternalUpdate(c ExternalUpdate) {
 	}
 	if !slices.Equal(c.Values, publishableAddresses(c.Values, tx.State.FencedAddresses())) {
 		tx.Err = entry.Unsafef(
-			"external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name,
+			"external DNS record %s was not updated. One of its new addresses is invalid or belongs to a fenced "+
+				"host", c.Name,
 		)
 		return
 	}

@@ -263,8 +263,9 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	case c.Stage == "" && key.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", key.ID, "zone", key.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %s cannot move from stage %q to stage %q. "+
-			"Check the key with `witnessctl dns key list`", key.ID, key.Zone, key.Stage, c.Stage)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the requested step is not the next one in the rollover of DNSSEC "+
+			"key %s of zone %s. The key is in stage %q. Check its progress with `witnessctl dns key list`",
+			key.ID, key.Zone, key.Stage)
 		return
 	}
 	key.setStage(c.Stage, tx.State.Now, 0)

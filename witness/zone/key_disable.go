@@ -85,8 +85,9 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 	case c.Stage == "" && from == KeyLeaving:
 		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the DNSSEC keys of zone %s cannot move from stage %q to stage %q. "+
-			"Check them with `witnessctl dns key list`", c.Zone, from, c.Stage)
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC is being disabled for zone %s, and the requested step is "+
+			"not the next one. The current stage is %q. Check the progress with `witnessctl dns key list`",
+			c.Zone, from)
 	}
 	if tx.Err != nil {
 		return

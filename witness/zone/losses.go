@@ -21,7 +21,7 @@ func (s *Zones) AddZoneRemovals(losses *host.LossCollector, current, next []Zone
 		losses.CurrentState = "the zone has " + textutil.FormatCount(staticLines, "line") + " of static records"
 		hasDynamicRecords := s.DynamicRecordsText(z.Name) != ""
 		if hasDynamicRecords {
-			losses.CurrentState += ", has records from dynamic updates"
+			losses.CurrentState += " plus records from dynamic updates"
 		}
 		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == textutil.FQDN(z.Name) })
 		if signed {

@@ -122,8 +122,8 @@ func (s *Zones) Load(keys []ZoneKey, written []DynamicRecords, external []*Exter
 	for _, record := range external {
 		at := slices.IndexFunc(specs, func(spec ExternalSpec) bool { return record != nil && spec.Name == record.Name })
 		if at < 0 {
-			return fmt.Errorf("cannot load the witness's saved state (Raft snapshot), because the data is " +
-				"damaged. It refers to an external DNS record that is not configured")
+			return fmt.Errorf("an entry for an external DNS record is damaged. Replace this witness, or restore from " +
+				"a backup")
 		}
 		record.Spec = &specs[at]
 		s.external = s.external.Set(record.Name, record)

@@ -65,7 +65,7 @@ func TestValidatesDNSPolicyAndParentServers(t *testing.T) {
 	}
 	for path, want := range map[string]string{
 		"zones[0].parent_servers[2]":                `"ns.test" is neither`,
-		"clusters[0].replica_dns_policy.when_empty": "Use `fixed` instead, and list only servers",
+		"clusters[0].replica_dns_policy.when_empty": "Use `when_empty: fixed` instead. Under `fixed`, list only",
 		"clusters[0].replica_dns_policy.when_stale": `"never" is not one of`,
 	} {
 		if !strings.Contains(got[path], want) {

@@ -46,8 +46,8 @@ as Patroni. Give each node its own account, and pass the node's name with --memb
 example, an account with --member pg1 can connect to the witnesses as pg1, but not as pg2.
 A compromised node then cannot impersonate the other nodes.
 
-If you omit --member, any node of the cluster can use the account. The exception is an
-account named after a node, such as pg1, which is limited to that node unless you pass --shared.
+If the account is named after a node, --member defaults to that node. Pass --shared to turn
+off this default. Any node of the cluster can use an account that is not limited to a member.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -241,11 +241,12 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	addScopeFlags(c, &grant)
-	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. The default is normally user. "+
-		"It is service-account with --as or --owner, and for the roles cluster:NAME and etcd-reader")
+	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. A new account defaults to "+
+		"service-account if its role is cluster:NAME or etcd-reader, or if you pass --as or --owner. Other new "+
+		"accounts default to user")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"let all nodes of the cluster use this account, even if it is named after one node. "+
-			"Only for the role cluster:NAME")
+		"let all nodes of the cluster use this account. By default, an account named after a node is limited to that "+
+			"node. Only for the role cluster:NAME")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
 		"user who is responsible for this service account (this user cannot approve the account's requests)")
@@ -321,7 +322,7 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"name of the host that uses this account. The account then cannot impersonate another host. "+
+		"limit the account to acting as this host, so that it cannot send requests in another host's name. "+
 			"Only for the roles fencer and storage-agent")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node. Only for the role cluster:NAME")

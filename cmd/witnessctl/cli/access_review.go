@@ -233,8 +233,8 @@ func (a *app) reviewNonPrincipalAccess(
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "quorum device", "-", note))
 		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(accessState.Principals, isOwner):
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "-", "-", note,
-				"this certificate belongs to no account. If you create an account with the same name, anyone with "+
-					"this certificate can log in as that account"))
+				"this certificate belongs to no account. Do not reuse its name for a new account, because anyone "+
+					"with the certificate could log in as that account"))
 		}
 	}
 	if accessState.AccessControlDisabled {
@@ -287,7 +287,8 @@ func (a *app) reviewLocalCredentials(ctx context.Context) ([]reviewRow, error) {
 	for _, f := range body.Findings {
 		if f.ID == drift.IDUnreachable {
 			out = append(out, newNonPrincipalRow("(unknown)", "-", "-", "-",
-				"this review lacks the keys and users in the local files of unreachable witnesses: "+
+				"this review may be incomplete. Credentials can also be defined in a witness's configuration files, "+
+					"and these witnesses are unreachable: "+
 					strings.Join(f.Witnesses, ", ")))
 		}
 	}

@@ -21,8 +21,8 @@ const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode 
                 setting. Commits that the standby has not received are lost.
 
   lease-expiry  Assume that the primary has stepped down when its lease expires,
-                as etcd does. If Patroni hangs during a network partition, there
-                are two primaries (split-brain).
+                as Patroni with etcd does. If Patroni hangs during a network
+                partition, there are two primaries (split-brain).
 
   manual        Do not fail over until an operator confirms that the old
                 primary is off.`
@@ -38,8 +38,9 @@ power off the old primary, and need another way to prevent split-brain. The choi
 
 // siteFailoverOutcomes describes the effect of each choice after the script has run on every host.
 var siteFailoverOutcomes = map[adopt.SiteFailover]string{
-	adopt.FailoverSync:     "automatic, based on synchronous replication",
-	adopt.FailoverWatchdog: "automatic, based on the watchdog. The script verifies the watchdog on each host",
+	adopt.FailoverSync: "automatic, based on synchronous replication",
+	adopt.FailoverWatchdog: "automatic, based on the watchdog. The script verifies the watchdog on each host when " +
+		"you run it there",
 	adopt.FailoverLeaseExpiry: "automatic, but Quorate ASSUMES that Patroni demotes the old primary when the leader " +
 		"key expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\nTo avoid " +
 		"that risk, use --site-failover sync or watchdog",

@@ -285,7 +285,8 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 	keepFenceDevices(p.found, p.before.Hosts, p.options.bmcs)
 	for _, s := range servers {
 		if err := pki.CheckName("principal", pairPrincipal(p.report.Cluster, s.Name)); err != nil {
-			p.report.Problemf("The agent on %s cannot get a certificate: %s.", s.Name, err)
+			p.report.Problemf("The agent on %s cannot get a certificate. Its account name is built from the cluster "+
+				"name and the host name, so change one of them. Cause: %s.", s.Name, err)
 		}
 	}
 	return applySites(p.found, p.options.sites)
@@ -306,8 +307,8 @@ func (p *pairAdoption) keepSentinelName() {
 	}
 	for _, other := range p.before.Clusters {
 		if other.SentinelName == name && other.Name != spec.Name {
-			p.report.Warnf("Sentinel clients will not find this pair on the witnesses. The cluster %s already has "+
-				"the master name %s, so clients that use this name would reach the wrong servers. Choose another "+
+			p.report.Warnf("This pair cannot keep its Sentinel master name. The cluster %s already has the master "+
+				"name %s, so clients that use this name would reach the wrong servers. Choose another "+
 				"master name, set it as the `sentinel_name` of cluster %s, and configure the clients to use it.",
 				other.Name, name, spec.Name)
 			return
@@ -317,7 +318,7 @@ func (p *pairAdoption) keepSentinelName() {
 	p.report.Changes = append(p.report.Changes,
 		fmt.Sprintf("Publish the pair under the master name %s on the Sentinel ports of the witnesses.", name))
 	for _, other := range p.sentinelNames[1:] {
-		p.report.Warnf("Clients that use the master name %s must switch to the name %s. "+
+		p.report.Warnf("Clients that use the master name %q must switch to the name %q. "+
 			"The witnesses publish only one Sentinel master name for each cluster.",
 			other, name)
 	}
@@ -474,8 +475,9 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
 	}
 	if name := p.found.Config.Clusters[0].SentinelName; name != "" {
-		writeLinesf(w, "Sentinel clients keep the master name %s. Replace their Sentinel addresses with the "+
-			"`sentinel.listen` addresses of the witnesses (docs/guides/client-routing.md).\n", name)
+		writeLinesf(w, "Sentinel clients keep the master name %s. The witnesses replace the Sentinels. Point the "+
+			"clients at the `sentinel.listen` address in each witness's witnessd.yaml "+
+			"(docs/guides/client-routing.md).\n", name)
 	}
 	for _, note := range p.found.Notes {
 		writeLinesf(w, "Note: %s.\n", note)

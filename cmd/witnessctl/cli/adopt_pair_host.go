@@ -74,7 +74,7 @@ func (h *pairHost) callAgent(ctx context.Context, step pairproto.Step) (*pairpro
 			"Check that witness-agent and witnessctl have the same version. Cause: %w", h.report.Name, err)
 	}
 	if response.Error != "" {
-		return nil, fmt.Errorf("the adoption step `%s` failed on %s: %s",
+		return nil, fmt.Errorf("step %s failed on %s.\n  %s",
 			step, h.report.Name, escape.Lines(response.Error))
 	}
 	return &response, nil

@@ -51,8 +51,8 @@ func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	if errors.Is(cause, errFailedOver) {
 		nextStep = "To see which server is now the primary, run `witnessctl cluster show " + p.report.Cluster + "`"
 	}
-	return fmt.Errorf("cannot undo the adoption of %s. The pair may be left without automatic failover.\nReason: "+
-		"%s.\n%s", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."), nextStep)
+	return fmt.Errorf("cannot undo the adoption of %s. The pair may be left without automatic failover.\nThe "+
+		"rollback stopped: %s.\n%s", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."), nextStep)
 }
 
 // rollBackInterrupted runs `cluster adopt --rollback`. It undoes an interrupted adoption from the

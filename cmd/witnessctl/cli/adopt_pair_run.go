@@ -89,7 +89,7 @@ func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step pairproto.
 	h.report.Add(pairproto.Findings{Problems: response.Problems, Warnings: response.Warnings})
 	var problems []error
 	for _, problem := range response.Problems {
-		problems = append(problems, fmt.Errorf("a check found a problem on %s: %s", h.report.Name, problem))
+		problems = append(problems, fmt.Errorf("host %s reports a problem.\n  %s", h.report.Name, problem))
 	}
 	return errors.Join(problems...)
 }
@@ -192,8 +192,7 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	case !isSteady(view.Health):
 		return fmt.Errorf("%s (health status %q)", view.Health.Reason, view.Health.Status)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
-		return fmt.Errorf("%s does not replicate synchronously yet. The adoption requires this, because the "+
-			"replication mode is `sync`", primary)
+		return fmt.Errorf("%s does not replicate synchronously yet, although the replication mode is `sync`", primary)
 	}
 	p.report.Health = &view.Health
 	return nil

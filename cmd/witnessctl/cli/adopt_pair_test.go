@@ -12,7 +12,7 @@ import (
 func TestAdoptKeepsOnlyUsableSentinelName(t *testing.T) {
 	for _, test := range []struct{ names, kept, warning string }{
 		{"mymaster", "mymaster", ""},
-		{"first second", "first", "master name second must switch to the name first"},
+		{"first second", "first", `master name "second" must switch to the name "first"`},
 		{"taken", "", "The cluster queue already has the master name taken"},
 		{"cache:prod", "", `"cache:prod" is not a valid`},
 	} {

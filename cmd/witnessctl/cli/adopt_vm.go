@@ -98,7 +98,7 @@ func (a *app) assignVMs(ctx context.Context, found *adopt.Cluster, o *adoptOptio
 	}
 	// The VMs that were found are tested in any case, so that one run reports all problems.
 	if errs = append(errs, a.testVMDevices(ctx, devices)...); len(errs) > 0 {
-		return fmt.Errorf("nothing was changed, because a host's VM was not identified or cannot be fenced.\n%w",
+		return fmt.Errorf("nothing was changed, because VM fencing could not be set up for every host.\n%w",
 			errors.Join(errs...))
 	}
 	for i, m := range matches {

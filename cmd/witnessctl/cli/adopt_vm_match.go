@@ -92,7 +92,8 @@ func matchVMs(hosts []vmHost, vms []platformVM) (matches []vmMatch, errs []error
 // only if no address contradicts it, and the VM must be running.
 func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	method, candidates := h.findCandidates(vms)
-	fix := fmt.Sprintf("Select the VM with --vm %s=MAC. Run `ip link` on the host to see its MAC address.", h.name)
+	fix := fmt.Sprintf("To select the VM yourself, get the MAC address from `ip link` on the host, and pass --vm "+
+		"%s=MAC.", h.name)
 	switch {
 	case len(candidates) == 0 && method == matchedBySelector:
 		related := filterVMs(vms, func(vm platformVM) bool { return h.hasAddressOf(vm) || h.hasNameOf(vm) })
@@ -190,11 +191,11 @@ func (vm platformVM) identify() string {
 func listVMs(vms ...platformVM) string {
 	var text strings.Builder
 	for _, vm := range vms {
-		facts := slices.Concat([]string{"power " + vm.State}, vm.Addresses, vm.MACs)
+		facts := slices.Concat([]string{"power state " + vm.State}, vm.Addresses, vm.MACs)
 		if vm.Hypervisor != "" {
 			facts = append(facts, "hypervisor "+vm.Hypervisor)
 		}
-		text.WriteString("\n  - " + escape.Line(vm.identify()+": "+strings.Join(facts, ", ")))
+		text.WriteString("\n  - Candidate VM " + escape.Line(vm.identify()+": "+strings.Join(facts, ", ")))
 	}
 	return text.String()
 }

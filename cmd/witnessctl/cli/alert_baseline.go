@@ -69,7 +69,7 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 		t.add(series.Metric, series.Name, latest, formatValue(series.Median), threshold, drawSparkline(series.Week))
 	}
 	if len(body.Series) == 0 {
-		fmt.Fprintf(w, "Witness %s has no matching measurements yet. It takes a sample every minute.\n", body.Node)
+		fmt.Fprintf(w, "Witness %s has no measurements to show yet. It takes a sample every minute.\n", body.Node)
 	} else {
 		t.write(w)
 	}

@@ -54,7 +54,7 @@ uses the first one that is available. Without --server, the addresses and your c
 from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
 ` + "`witnessctl init` and `witnessctl cert issue`" + ` create that file.
 
-` + exitHelp,
+` + powerExitHelp,
 		Example: `  export QUORATE_SERVER=https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080
   witnessctl status
   witnessctl cluster explain demo`,

@@ -41,13 +41,16 @@ var healthExitCodes = map[health.Status]int{
 // exitNotProtected is the exit code of status --strict for partial and unfenced.
 const exitNotProtected = 15
 
+// exitHelp lists the exit codes of a command that does not use a fence device.
 const exitHelp = `Exit codes:
   0  success
   1  error, such as invalid usage, invalid input, or no reachable witness
   2  refused by a rule (the message names the rule)
   3  waiting for approval from a second user
-  4  the witnesses have no quorum
-  5  the power-off is unconfirmed, so the host may still be running`
+  4  the witnesses have no quorum`
+
+// powerExitHelp lists the exit codes of a command that can power off a host.
+const powerExitHelp = exitHelp + "\n  5  the power-off is unconfirmed, so the host may still be running"
 
 // exitCodes maps API error codes to exit codes. Any other API error exits with ExitError.
 var exitCodes = map[api.Code]int{
@@ -117,6 +120,9 @@ func summarizeAPIError(e *api.Error) string {
 		return fmt.Sprintf("refused by rule %s: %v", e.Rule, e)
 	case e.Code == api.CodeUnconfirmed:
 		return "the power action is unconfirmed, so the host may be on or off. Details: " + e.Error()
+	case e.Code == api.CodeInvalid && strings.HasSuffix(e.Message, "unknown query parameter"):
+		return "the witness does not support an option of this command. Check that witnessctl and the witness have " +
+			"the same version. Details: " + e.Error()
 	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
 		return "the witness rejected the value of a flag or an argument: " + e.Error()
 	}
@@ -142,8 +148,9 @@ func (a *app) printAPIError(err error, e *api.Error) {
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
 		fmt.Fprintf(a.err,
-			"  It is unknown whether the request was accepted. It could still start at any time before %s.\n  To "+
-				"retry without the risk of running the request twice, repeat the command with --key %s\n",
+			"  The request may have been accepted before this error occurred. It could still start at any time "+
+				"before %s.\n"+
+				"  To retry without the risk of running the request twice, repeat the command with --key %s\n",
 			formatTime(e.Deadline), escape.Line(e.Key))
 	}
 	if e.Explain != "" && !strings.Contains(e.Message, "`"+e.Explain+"`") {

@@ -118,7 +118,7 @@ For Patroni, pass the configuration file or directory of each member, or the URL
 member's REST API. Use the REST API if Patroni gets names or addresses from PATRONI_*
 environment variables instead of its files.
 
-The command asks for the site and the BMC of each host. It adds the cluster to Quorate,
+For Patroni, the command asks for each host's site and BMC. It adds the cluster to Quorate,
 and checks that the witnesses can log in to the BMCs. It also turns on Quorate's
 fast_failover setting, which lets a failover start before Patroni's leader key expires.
 Without a terminal, the command reads the BMC passwords from standard input, one per line.
@@ -141,7 +141,7 @@ cluster's certificate and writes a script to run once on each node. The script c
 the witnesses as the quorum device, and removes settings that conflict with a quorum
 device, such as two_node.
 
-` + adoptPairHelp + adoptVMHelp + exitHelp,
+` + adoptPairHelp + adoptVMHelp + exitHelp + "\n  5  a fence device failed its check",
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n" +
 					"  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc " +
 					"pg2=https://fence@10.0.2.121\n" +
@@ -246,7 +246,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	writeClusterDNS(w, body)
 	writeClusterRouting(w, body)
 	if r := c.LastRelease; r != nil {
-		fmt.Fprintf(w, "old primary %s (epoch %d). How its time as primary ended: %s\n",
+		fmt.Fprintf(w, "old primary %s (epoch %d) lost the primary role: %s\n",
 			r.Member, r.Epoch, r.Text)
 	}
 	if c.Transition != nil {
@@ -318,7 +318,7 @@ func writePrimaryAndPolicy(w io.Writer, c *adminapi.ClusterView) {
 			fencing, fastFailover, onUnconfirmed)
 	}
 	if c.Mode != "" {
-		writes := "synchronous replication is suspended. No replica can be promoted until it resumes"
+		writes := "not synchronous: no replica can be promoted until synchronous replication resumes"
 		if c.Mode == api.ModeSync {
 			writes = "synchronous: a replica receives each write before it is acknowledged"
 		}
@@ -349,11 +349,11 @@ func writeClusterDNS(w io.Writer, body *adminapi.ClusterOverview) {
 		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.ReasonSuffix(n.Text))
 	}
 	if p := body.Cluster.PreparedChange; p != nil {
-		until := "until it is cleared"
+		until := "until you run `witnessctl cluster prepare " + body.Cluster.Name + " --clear`"
 		if p.SecondsLeft > 0 {
 			until = "for another " + formatSeconds(p.SecondsLeft)
 		}
-		fmt.Fprintf(w, "dns ttl     lowered %s, by %s%s\n", until, p.By, formatReasonSuffix(p.Reason))
+		fmt.Fprintf(w, "dns ttl     lowered by %s %s%s\n", p.By, until, formatReasonSuffix(p.Reason))
 	}
 }
 

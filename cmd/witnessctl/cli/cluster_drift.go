@@ -141,7 +141,7 @@ func listDifferingLines(values []api.MemberValue) [][]string {
 		case len(v.Lines) == 1 && v.Lines[0] == "":
 			shown[i] = []string{"(empty)"}
 		case len(shown[i]) == 0:
-			shown[i] = []string{"(no extra lines compared with the other members)"}
+			shown[i] = []string{"(lacks the lines shown for other members)"}
 		}
 	}
 	return shown

@@ -13,7 +13,7 @@ func TestDriftShowsOnlyTheLinesThatDiffer(t *testing.T) {
 		"[[1] [2]]":                      {{Lines: []string{"1"}}, {Lines: []string{"2"}}},
 		"[[(empty)] [(does not exist)]]": {{Lines: []string{""}}, {}},
 		"[[a b] [b a]]":                  {{Lines: []string{"a", "b"}}, {Lines: []string{"b", "a"}}},
-		"[[(no extra lines compared with the other members)] [b]]": {
+		"[[(lacks the lines shown for other members)] [b]]": {
 			{Lines: []string{"a"}}, {Lines: []string{"a", "b"}},
 		},
 	} {

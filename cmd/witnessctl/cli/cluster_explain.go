@@ -100,7 +100,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		}
 		note := ""
 		if len(changed) < len(p.Findings) {
-			note = ". Only new or changed results are listed"
+			note = ". Results that are unchanged from an earlier phase are omitted"
 		}
 		writeLinesf(w, "These safety rules were checked in the %q phase. The rule %q determined the outcome%s:\n",
 			p.Name, p.Rule, note)

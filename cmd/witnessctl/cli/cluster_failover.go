@@ -160,8 +160,8 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 				"Replace TARGET with the member or site that should take over:",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
-		return failoverRefusal("cannot fail over %s. It is a corosync cluster, "+
-			"so Pacemaker decides where its resources run", c.Name)
+		return failoverRefusal("this command cannot fail over %s. It is a corosync cluster, so Pacemaker decides "+
+			"where its resources run. Use the cluster's recovery plan instead", c.Name)
 	case hasActivePrimary(c):
 		if err := f.fencePrimary(ctx, view); err != nil || f.dryRun {
 			return err
@@ -220,7 +220,7 @@ func explainStep(name string) api.Remedy {
 func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
 	c := &view.Cluster
 	switchover := []api.Remedy{{
-		Text:    "to move the primary gracefully, without a power-off:",
+		Text:    "alternatively, move the primary gracefully with a switchover:",
 		Command: "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
 	}}
 	// A user who may not see the host gets no fence paths. In that case only the witnesses check
@@ -255,15 +255,16 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 				c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
-			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
+			failoverRefusal("cannot fail over %s, because no replica would be promoted. A manual failover must pass "+
+				"the same checks as an automatic one. %s",
 				c.Name, strings.TrimSuffix(view.Forecast.Summary, "."))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. The cluster "+
-			"has the status `suspect` for another reason: %s. Pass --force to power off %s anyway",
+			"has the status `suspect`. Reason: %s. Pass --force to power off %s anyway",
 			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
-			"Use a switchover, or pass --force to power off %s anyway", c.Primary, c.Name, c.PrimaryHost)
+			"Pass --force to power off %s anyway", c.Primary, c.Name, c.PrimaryHost)
 	}
 	return nil, nil
 }
@@ -349,8 +350,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\nIf %[2]s is "+
-			"still running and renews its lease, it remains the primary.\n",
+		fmt.Fprintf(w, "If %s is off, the witnesses retry the failover when the lease of %s expires (TTL %s).\n"+
+			"If %[2]s is still running and renews its lease, it remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})
 }

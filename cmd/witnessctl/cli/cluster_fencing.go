@@ -41,7 +41,7 @@ interrupted test. For safety, the witnesses limit how many hosts of a cluster ar
 off in a short time (the setting fence_window, 10 minutes by default). If that limit is
 reached, the command waits until another power-off is allowed.
 
-` + exitHelp,
+` + powerExitHelp,
 		example: "  witnessctl cluster test-fencing demo --dry-run\n  witnessctl cluster test-fencing demo --yes",
 	}
 }
@@ -172,9 +172,9 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("cannot test the fencing of cluster %s automatically. Only Pacemaker can move "+
-			"resources off a node. Test one node at a time. Put the node in standby, and then run `witnessctl fence "+
-			"reboot HOST`", t.cluster)
+		return nil, fmt.Errorf("cannot test the fencing of cluster %s automatically. It is a corosync cluster, so "+
+			"Quorate cannot move its resources off a node before the power-off. Test one node at a time by hand. Put "+
+			"the node in standby, and then run `witnessctl fence reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
 	var last []fencingHost
@@ -278,8 +278,8 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 			h.Result = fencingFailed
 			// ExitUnconfirmed stands for a power-off that failed or timed out, as opposed to one
 			// that was refused.
-			t.app.printProgress("The test of %s failed. "+
-				"Its fence device may have powered off another machine, so check the other hosts.", h.Host)
+			t.app.printProgress("The test of %s failed, because its reboot was not confirmed. A misconfigured fence "+
+				"device may have powered off another machine instead, so check the other hosts.", h.Host)
 		}
 		return err
 	}
@@ -386,19 +386,20 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	options := &startOptions{requestOptions: &requestOptions{wait: true, timeout: t.timeout}, yes: true}
 	options.To = member
 	preview := api.StartExecutionRequest{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
-	err := t.awaitWithGrace(ctx, "the switchover to become possible", switchoverGrace, func() (obstacle, error) {
-		var body api.ExecutionBody
-		if err := t.app.send(ctx, postCall(target, preview).asRepeatable(), &body); err != nil {
-			if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Code == api.CodeRefused {
-				return obstacle(apiErr.Message), nil
+	err := t.awaitWithGrace(ctx, "the cluster to be ready to move the primary to another host",
+		switchoverGrace, func() (obstacle, error) {
+			var body api.ExecutionBody
+			if err := t.app.send(ctx, postCall(target, preview).asRepeatable(), &body); err != nil {
+				if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Code == api.CodeRefused {
+					return obstacle(apiErr.Message), nil
+				}
+				return noObstacle, err
 			}
-			return noObstacle, err
-		}
-		if refusal := dryRunRefusal(&body); refusal != nil {
-			return obstacle(refusal.Message), nil
-		}
-		return noObstacle, nil
-	})
+			if refusal := dryRunRefusal(&body); refusal != nil {
+				return obstacle(refusal.Message), nil
+			}
+			return noObstacle, nil
+		})
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ func (a *app) qnetdCommand() command {
 			{
 				use:   "status",
 				flags: a.showQnetdStatus,
-				short: "Show the quorum device and its clients, like corosync-qnetd-tool",
+				short: "Show the quorum device and its clients in corosync-qnetd-tool format",
 				long: `Print the state of the quorum device in the format of corosync-qnetd-tool. The first part
 corresponds to "corosync-qnetd-tool -s -v" and describes the witness that you contact. The
 second part corresponds to "corosync-qnetd-tool -l -v" and lists the clients of all

@@ -87,9 +87,9 @@ fewer healthy targets, you must add --force. DNS never returns a target whose ho
 confirmed off, even during a hold or another override.
 
 ` + exitHelp,
-				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n" +
-					"  witnessctl dns override web a down --reason 'new disk' --dry-run\n" +
-					"  witnessctl dns override web b primary --reason 'move to site south'\n" +
+				example: "  witnessctl dns override web server1 down --for 30m --reason 'new disk'\n" +
+					"  witnessctl dns override web server1 down --reason 'new disk' --dry-run\n" +
+					"  witnessctl dns override web server2 primary --reason 'move to site south'\n" +
 					"  witnessctl dns override web prepare --for 10m --reason 'migration tonight'\n" +
 					"  witnessctl dns override web hold --for 2h --reason 'network maintenance'\n" +
 					"  witnessctl dns override web clear --reason 'back to normal'",

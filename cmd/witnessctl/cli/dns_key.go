@@ -52,8 +52,9 @@ func (a *app) dnsKeyCommand() command {
 					"how long to keep the old DNSSEC key. Use the TTL of the old DS record or the longest TTL in your "+
 						"zone, whichever is longer"),
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
-				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
-every five minutes. Use this command if they cannot query the parent zone. The witnesses
+				long: `Tell the witnesses that the parent zone has published the new DS record. Check the parent
+zone yourself first. You need this command only if the witnesses cannot query the parent
+zone. They normally query it automatically, at first every five minutes. The witnesses
 remove the old DNSSEC key after the old key's DS record has expired from resolver caches.`,
 				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},
@@ -89,7 +90,9 @@ remove the old DNSSEC key after the old key's DS record has expired from resolve
 					"how long resolvers may still cache the deleted DS record. "+
 						"Use the TTL that the record had in the parent zone"),
 				short: "Confirm that the parent zone has deleted the DS record, to finish DNSSEC removal",
-				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
+				long: "Tell the witnesses that the parent zone no longer has DS records for your zone. First run\n" +
+					"`witnessctl dns key remove`, delete the DS records, and check that they are gone.\n\n" +
+					"You need this command only if the witnesses cannot query the\n" +
 					"parent zone. The witnesses stop signing the zone after the deleted DS records have expired\n" +
 					"from resolver caches.",
 				example: "  witnessctl dns key ds-withdrawn db.example.org --ds-ttl 24h",

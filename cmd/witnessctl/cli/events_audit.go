@@ -246,8 +246,8 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 			return a.verifyReport(file, keys, csvFile)
 		}
 		if csvFile != "" {
-			return errors.New("nothing was verified, because --csv requires a service level report. Pass the HTML or " +
-				"JSON file of the service level report as the command's argument")
+			return errors.New("nothing was verified, because --csv requires a service level report. A CSV file is " +
+				"verified against the signed report. Pass the report's HTML or JSON file as the command's argument")
 		}
 		r, err := archive.Verify(file, keys)
 		if err != nil {

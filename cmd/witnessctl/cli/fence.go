@@ -42,7 +42,7 @@ a cluster's hosts would be off, or if the host was powered off too often recentl
 error names the rule. If the cluster requires approval from a second user, the command exits
 with 3. The request stays pending until that user runs ` + "`witnessctl fence approve`" + `.
 
-` + exitHelp,
+` + powerExitHelp,
 				example: "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n" +
 					"  witnessctl fence off db3 --reason 'monitoring' --yes --timeout 1m\n" +
 					"  witnessctl fence off db3 --reason test --dry-run",
@@ -57,7 +57,7 @@ with 3. The request stays pending until that user runs ` + "`witnessctl fence ap
 				long: `Power on a host. The request is refused while a failover is waiting for confirmation that
 this host is off.
 
-` + exitHelp,
+` + exitHelp + "\n  5  the power-on is unconfirmed, so the host may be on or off",
 				example: "  witnessctl fence on db3 --by anna --reason 'new power supply'",
 			},
 			{
@@ -73,7 +73,7 @@ the same cases as "witnessctl fence off", for example if the host runs an active
 Exit code 0 confirms only the power-off. Check the output to see whether the host was
 powered on again.
 
-` + exitHelp,
+` + powerExitHelp,
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
 			},
 			a.unblockCommand(),
@@ -91,7 +91,7 @@ the witnesses.
 Check the host first. If the host is in fact still running, your confirmation can cause
 split-brain.
 
-` + exitHelp,
+` + exitHelp + "\n  5  the request failed, or is still pending and may take effect later",
 				example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",
 			},
 			{
@@ -105,7 +105,7 @@ the request starts, the witnesses check again that it is safe, for example that 
 not become the primary. A request is refused if it is not approved in time. The cluster's
 approval_timeout setting defines the time limit (15 minutes by default).
 
-` + exitHelp,
+` + powerExitHelp,
 				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
 			},
 			{
@@ -139,12 +139,12 @@ not started. The exit code is 0 only if the request was canceled before it chang
 				short:    "List past power actions with their requester, reason and result",
 				long: `List past power actions with their requester, reason and result.
 
-The outcome "unconfirmed" means that the host may be on or off. The words "not carried
-out" mean that no fence device has executed the power command, for example because the
-devices were unreachable or the request was canceled.
+The outcome "unconfirmed" means that the host may be on or off. JSON and YAML output
+call this outcome "unknown".
 
-In JSON and YAML output, an action that was not carried out has the outcome "refused".
-Other unconfirmed actions have the outcome "unknown".`,
+If the outcome includes "not carried out", no fence device has executed the power command.
+For example, the devices were unreachable or the request was canceled. JSON and YAML output
+then show "refused" instead.`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
@@ -159,9 +159,8 @@ privileges of the device's user account. The test runs on every witness in --ser
 each witness has its own network path to the devices. Nothing is changed.
 
 The witnesses also run this test every few minutes. "fence status" shows the results.
-The exit code is 5 if the test shows that no witness would be able to power off the host.
 
-` + exitHelp,
+` + exitHelp + "\n  5  none of the witnesses that ran the test can power off the host",
 				example: "  witnessctl fence test db1\n  witnessctl --server " +
 					"https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080 fence test db1",
 			},

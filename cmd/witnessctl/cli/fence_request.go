@@ -37,8 +37,8 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show whether each safety rule would allow the request, "+
 			"and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"send the request on behalf of this cluster node. The node must be the primary. "+
-				"In a corosync cluster, the node must have the quorum device's vote instead")
+			"send the request on behalf of this cluster node. The node must be either the primary or a corosync node "+
+				"that has the quorum device's vote")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within this time (default 30s)")
 		var yes bool

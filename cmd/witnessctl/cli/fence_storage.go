@@ -25,7 +25,7 @@ Reboot the host first. Otherwise its old connections to Ceph can write again and
 data. Before you can unblock the host, the former primary on it must report that it has
 stopped, or the host must be confirmed off.
 
-` + exitHelp,
+` + exitHelp + "\n  5  the result is unconfirmed, so the host may still be blocklisted",
 		example: "  witnessctl fence unblock app1 --reason 'rebooted'",
 	}
 }

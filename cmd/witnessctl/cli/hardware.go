@@ -152,7 +152,8 @@ func writeContracts(w io.Writer, body *api.ContractsBody) {
 	}
 	fmt.Fprintf(w, "\n%s %s due.", formatCount(due.Count, "contract"), textutil.IsOrAre(due.Count))
 	if len(due.Costs) > 0 {
-		fmt.Fprintf(w, " Renewal costs %s.", strings.Join(mapSlice(due.Costs, formatContractCost), " and "))
+		fmt.Fprintf(w, " The known renewal costs total %s.",
+			strings.Join(mapSlice(due.Costs, formatContractCost), " and "))
 	}
 	if due.WithoutCost > 0 {
 		fmt.Fprintf(w, " No renewal cost is configured for %s.", formatCount(due.WithoutCost, "contract"))

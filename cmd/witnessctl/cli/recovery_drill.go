@@ -46,7 +46,7 @@ The drill does not start during a change freeze, while a witness or a cluster is
 unhealthy, or at a time that the drill's blackout_windows setting excludes. The exit code
 is 0 only if the drill passes.
 
-` + exitHelp,
+` + powerExitHelp,
 				example: "  witnessctl drill run shop-move --reason 'after the upgrade' --ticket CHG-4711",
 			},
 			{

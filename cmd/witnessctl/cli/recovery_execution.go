@@ -49,7 +49,7 @@ func (a *app) executionCommand() command {
 				flags:   a.respondToApprovalStep("approve"),
 				short:   "Approve a waiting step of a running recovery plan or drill",
 				long: executionHelp + "\n\nThe user who started the execution cannot approve its steps.\n\n" +
-					exitHelp,
+					powerExitHelp,
 				example: "  witnessctl execution approve 412 --reason 'checked the application' --ticket CHG-4711",
 			},
 			{
@@ -82,7 +82,7 @@ if one of its clusters fails over during the pause.`,
 				changes: reasonRequired,
 				flags:   a.resumeExecution,
 				short:   "Resume a paused recovery plan or drill",
-				long:    executionHelp + "\n\n" + exitHelp,
+				long:    executionHelp + "\n\n" + powerExitHelp,
 				example: "  witnessctl execution resume 412 --reason 'dashboards look normal'",
 			},
 			{

@@ -64,7 +64,7 @@ const runHelp = `The command first shows the planned steps, the possible data lo
 three runs took. On a terminal, it asks for confirmation. It then prints each step as the
 step finishes. If you interrupt the command, the witnesses still run the remaining steps.
 
-` + exitHelp
+` + powerExitHelp
 
 func (a *app) switchoverCommand() command {
 	return command{
@@ -74,7 +74,7 @@ func (a *app) switchoverCommand() command {
 		changes:  reasonCheckedLater,
 		flags:    a.runSwitchover,
 		short:    "Move the primary role gracefully to another member",
-		long: "Runs the cluster's recovery plan, a sequence of steps that Quorate generates. To see\nthe steps, run " +
+		long: "Moves the primary role by running a sequence of steps that Quorate generates. To see\nthe steps, run " +
 			"`witnessctl plan show CLUSTER`.\n\nYou do not need this command if the primary is down, because the " +
 			"witnesses then fail\nover automatically. If that failover is delayed, run `witnessctl cluster explain " +
 			"CLUSTER`.\n\nIn a cluster that is managed by witness-agent, the switchover is refused if every " +

@@ -49,10 +49,12 @@ func writeSecrets(w io.Writer, body *api.SecretsBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if body.Version == 0 {
 		fmt.Fprintln(w, "the key that encrypts the stored secrets (data key) has not been created yet")
-	} else {
-		fmt.Fprintf(w, "the key that encrypts the stored secrets (data key, version %d) is available to %s\n",
-			body.Version, cmp.Or(strings.Join(body.Witnesses, ", "), "no witness"))
+		fmt.Fprintf(w, "%s stored unencrypted until the witnesses create that key\n",
+			formatCount(body.Unencrypted, "secret"))
+		return
 	}
+	fmt.Fprintf(w, "the key that encrypts the stored secrets (data key, version %d) is available to %s\n",
+		body.Version, cmp.Or(strings.Join(body.Witnesses, ", "), "no witness"))
 	fmt.Fprintf(w, "%s encrypted with this key, %d with an older key, %d unencrypted\n",
 		formatCount(body.Encrypted, "secret"), body.EncryptedWithOldKey, body.Unencrypted)
 }

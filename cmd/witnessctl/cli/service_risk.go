@@ -96,7 +96,11 @@ func writeRiskItem(w io.Writer, marker string, item *risk.Item) {
 		related = append(related, component.Describe())
 	}
 	if len(related) > 0 {
-		field("also", "the loss of "+textutil.JoinFirst(related, 5)+" has the same effect")
+		lost := textutil.JoinFirst(related, 5)
+		if len(related) > 1 {
+			lost = "any one of " + lost
+		}
+		field("also", "the loss of "+lost+" has the same effect")
 	}
 	field("remedy", item.Remedy)
 	field("command", item.Command)
@@ -151,7 +155,7 @@ func writeRiskHistory(w io.Writer, body *adminapi.RiskHistoryBody) {
 	}
 	t.write(w)
 	if !body.Complete {
-		writeLine(w, "Some risks may be missing from this list. The risk history has reached its size limit, or the "+
-			"witnesses have been restored.")
+		writeLine(w, "Some risks may be missing from this list. For example, the risk history has reached its size "+
+			"limit, or the witnesses were restored from a backup.")
 	}
 }

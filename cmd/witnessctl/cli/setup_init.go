@@ -85,7 +85,8 @@ func (a *app) initCluster(c *cobra.Command) action {
 	f.StringArrayVar(&o.witnesses, "witness", nil,
 		"witness to prepare a configuration directory for, as NAME=ADDRESS[=SITE] (repeat for each witness)")
 	f.StringVar(&o.clientDir, "client", "",
-		"directory for the admin certificate (default: ~/.config/quorate, or DIR/client if you use --witness)")
+		"directory for the admin certificate (default: ~/.config/quorate). With --witness, the default is the "+
+			"subdirectory 'client' of --dir")
 	f.StringVar(&o.caKeyOut, "ca-key-out", "", "file to write a copy of the CA key to (store it offline)")
 	f.StringVar(&o.caKeyIn, "ca-key", "",
 		"key file of an existing CA, saved earlier with --ca-key-out. Use it to rebuild the witness cluster after "+

@@ -71,8 +71,8 @@ func findDaemon() (string, error) {
 		return strings.HasPrefix(program, dir+"/")
 	}) {
 		return "", fmt.Errorf("the systemd service cannot access %s. Home and temporary directories are hidden from "+
-			"the service. Copy witnessd and witnessctl to /usr/local/bin. To start witnessd yourself, add "+
-			"--no-start", program)
+			"the service. Copy witnessd and witnessctl to /usr/local/bin. Alternatively, add --no-start and run "+
+			"witnessd without the service", program)
 	}
 	return program, nil
 }

@@ -55,8 +55,8 @@ whenever a witness responds.`,
 func (a *app) showStatus(c *cobra.Command) action {
 	var useExitCode, strict bool
 	c.Flags().BoolVar(&strict, "strict", false,
-		"like --exit-code, but exit with 15 instead of 0 if a cluster is not fully protected. "+
-			"This applies to the statuses 'partial' and 'unfenced'")
+		"report the health status in the exit code. Unlike --exit-code, exit with 15 instead of 0 for the statuses "+
+			"'partial' and 'unfenced'")
 	c.Flags().BoolVar(&useExitCode, "exit-code", false, "report the health status in the exit code")
 	isWatching := c.Flags().BoolP("watch", "w", false, "show a live overview")
 	watch := a.watchStatus(c)
@@ -201,7 +201,7 @@ func writeStatusSummary(w io.Writer, s *adminapi.StatusBody) {
 		}
 	}
 	for _, p := range s.PendingActions {
-		fmt.Fprintf(w, "… %s of %s is in progress (action %s)\n", p.Kind, p.Host, p.ID)
+		fmt.Fprintf(w, "… %s of %s is in progress (action ID %s)\n", p.Kind, p.Host, p.ID)
 	}
 }
 
@@ -288,7 +288,7 @@ func (a *app) explainTerm(_ context.Context, args []string) error {
 	}
 	return a.print(found, func(w io.Writer) {
 		for _, c := range found {
-			fmt.Fprintf(w, "%s (%s): %s\n", c.Status, c.ID, c.Description)
+			fmt.Fprintf(w, "health status %q, cause %q: %s\n", c.Status, c.ID, c.Description)
 			if c.NextStep != "" {
 				fmt.Fprintf(w, "    %s\n", c.NextStep)
 			}

@@ -28,7 +28,8 @@ func (a *app) watchStatus(c *cobra.Command) action {
 	w := &statusWatcher{app: a}
 	c.Flags().DurationVar(&w.interval, "interval", time.Second,
 		"with --watch: refresh at this interval, even if nothing has changed")
-	c.Flags().BoolVar(&once, "once", false, "with --watch: print the overview once, and exit")
+	c.Flags().BoolVar(&once, "once", false, "with --watch: print one snapshot of the live overview instead of "+
+		"refreshing it")
 	c.Flags().StringVar(&name, "name", "", "with --watch: show only clusters whose name contains this text")
 	c.Flags().StringVar(&statuses, "status", "",
 		"with --watch: show only clusters with these health statuses, such as down,failover")

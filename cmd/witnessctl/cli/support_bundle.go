@@ -152,9 +152,11 @@ func (a *app) collectFromWitnesses(ctx context.Context, b *supportBundle, cluste
 			if isNew && hasSameScheme(w.API, servers[i]) {
 				servers = append(servers, w.API)
 				nameByServer[w.API] = w.Name
+			} else if isNew && w.API == "" {
+				b.Missing["witness "+w.Name] = "this witness's API address is unknown. Add the address to --server"
 			} else if isNew {
-				b.Missing["witness "+w.Name] = "this witness's API address is unknown, or its scheme (http or https) " +
-					"differs from --server. Add the address to --server"
+				b.Missing["witness "+w.Name] = "witnessctl does not switch between http and https automatically. To " +
+					"include this witness, add its URL to --server"
 			}
 		}
 	}

@@ -231,7 +231,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 		return a.print(out, func(w io.Writer) {
 			clusters := formatCount(out.Clusters, "cluster")
 			hosts := formatCount(out.Hosts, "host")
-			storedKeys := formatCount(out.Keys, "key")
+			storedKeys := formatCount(out.Keys, "etcd key")
 			events := formatCount(out.Events, "event")
 			secrets := formatCount(out.Secrets, "secret")
 			fmt.Fprintf(w, "The backup is valid (state hash %s).\n"+

@@ -219,7 +219,7 @@ func (a *app) replaceWitness(c *cobra.Command) action {
 			if apiErrorCode(err) != api.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
-			fmt.Fprintln(a.err, "Waiting for the replacement to finish:", err)
+			fmt.Fprintln(a.err, "The replacement has not finished. Retrying automatically. Last error:", err)
 			if !retry.Sleep(ctx, 2*time.Second) {
 				return err
 			}
@@ -289,7 +289,7 @@ func writeWitnesses(w io.Writer, body *adminapi.WitnessesBody) {
 func (a *app) inviteWitnesses(c *cobra.Command) action {
 	var ttl time.Duration
 	var address string
-	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "lifetime of the token")
+	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the new witness's join token is valid")
 	c.Flags().StringVar(&address, "address", "", "address of the new witness, to check that no other witness uses it")
 	return func(ctx context.Context, names []string) error {
 		if len(names) > 1 && address != "" {

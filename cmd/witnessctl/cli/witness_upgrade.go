@@ -212,7 +212,7 @@ func (u *rollingUpgrade) retryTransient(ctx context.Context, step func() error) 
 		}
 		if lastPrinted != err.Error() {
 			lastPrinted = err.Error()
-			fmt.Fprintf(u.err, "Waiting: %s\n", lastPrinted)
+			fmt.Fprintf(u.err, "The upgrade is blocked and will be retried automatically: %s\n", lastPrinted)
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
 			return ctx.Err()
@@ -291,9 +291,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("the state of the witnesses changed during the upload. As a result, %s must now be "+
-			"upgraded before %s",
-			current.Name, target.Name)
+		return nil, fmt.Errorf("the upgrade order changed during the upload, for example after a leader election. %s "+
+			"must now be upgraded before %s", current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},
 		nil); {
@@ -302,7 +301,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 	case isNonAPIError(err) && !isUndelivered(err):
 		// The witness may have received the request and be about to restart. It is treated as
 		// installing, so that no other witness is restarted at the same time.
-		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for the witness to restart.\n",
+		fmt.Fprintf(u.err, "%s did not respond, but may be installing version %s. Waiting for the witness to "+
+			"restart.\n",
 			target.Name, u.version)
 	default:
 		return nil, fmt.Errorf("cannot install the update on witness %s: %w", target.Name, err)

@@ -64,8 +64,8 @@ they reject the original witness and any other copy of it.`,
 			"  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
 	operatorName := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
-	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected that it runs on a "+
-		"different machine. The confirmation takes effect at the witness's next start")
+	force := c.Flags().Bool("force", false, "confirm that the witness was moved to this machine, even if it has not "+
+		"detected a move. The confirmation takes effect at the witness's next start")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		operator := *operatorName
 		if operator == "" {
@@ -101,11 +101,11 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
 	}
 	var request consensus.SkipRequest
-	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
-	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
+	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry to skip, from the crash message")
+	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry to skip, from the crash message")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"skip the entry without waiting for these permanently lost witnesses. This is safe only if they always ran "+
-			"the same Quorate version as the other witnesses")
+		"skip the entry without the agreement of these permanently lost witnesses. This is safe only if they always "+
+			"ran the same Quorate version as the other witnesses. Another version may have applied the entry")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command. This is possible only until the witnesses have agreed to skip the entry")
 	force := c.Flags().Bool("force", false,
@@ -117,7 +117,8 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 			return cfg.Name + " now has no pending request to skip a Raft log entry.", consensus.CancelSkip(cfg.DataDir)
 		}
 		if request.Index == 0 || request.Term == 0 {
-			return "", errors.New("nothing was changed. Set --index and --term to the values in the crash message")
+			return "", errors.New("nothing was changed, because --index and --term are both required. Set them to " +
+				"the values in the crash message")
 		}
 		crashed, err := consensus.HasCrashed(cfg.DataDir)
 		if err != nil {
@@ -126,7 +127,8 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 		if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If entry "+
 				"%d crashes other witnesses, add --force, because every witness must agree to skip the entry. This "+
-				"witness then stops voting and serving clients until the entry is skipped", cfg.Name, request.Index)
+				"witness then stops voting and serving clients until the entry is skipped, which requires running "+
+				"skip-entry on every witness", cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)

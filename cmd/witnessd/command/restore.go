@@ -55,7 +55,8 @@ counters that must never decrease, such as etcd revisions and DNS serials.`,
 		},
 	}
 	clock = addClockFlag(c)
-	c.Flags().StringVarP(&configPath, "config", "c", "", "path of the configuration file of the first witness")
+	c.Flags().StringVarP(&configPath, "config", "c", "", "path of the configuration file of the witness that you are "+
+		"restoring")
 	c.Flags().StringVar(&backupPath, "backup", "", "path of the backup file")
 	c.Flags().StringVar(&keyPath, "key", "", "path of the file with the private key that decrypts the backup")
 	c.Flags().StringVar(&witnessKeysPath, "keys", "",
@@ -109,7 +110,7 @@ until its primary reconnects.`,
 			}
 			if clusterName != cfg.Cluster {
 				return fmt.Errorf("nothing was changed, because this witness cluster is not named %q. "+
-					"Enter the value of `cluster` from witnessd.yaml", clusterName)
+					"Run the command again, and confirm with the value of `cluster` from witnessd.yaml", clusterName)
 			}
 			return daemon.Recover(c.Context(), c.OutOrStdout(), cfg, lost, operatorName, now)
 		},

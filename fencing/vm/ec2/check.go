@@ -58,7 +58,8 @@ func (d *Device) warnAboutRestarts(ready *fencing.Readiness, instance *types.Ins
 	}
 	if instance.InstanceLifecycle == types.InstanceLifecycleTypeSpot {
 		ready.AddWarning("EC2 can interrupt and restart %s at any time, because it is a Spot Instance. "+
-			"An interrupted instance cannot be fenced. Use an On-Demand Instance for a database", id)
+			"An interrupted instance cannot be fenced, because EC2 may resume it. Use an On-Demand Instance for a "+
+			"database", id)
 	}
 	maintenance := instance.MaintenanceOptions
 	if maintenance != nil && maintenance.AutoRecovery == types.InstanceAutoRecoveryStateDefault {
@@ -75,7 +76,8 @@ func (d *Device) checkNotSuspended(instance *types.Instance) error {
 	case reasonHibernated:
 		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. Starting the "+
 			"instance would resume the old database process. Either terminate the instance, or shut it down fully. "+
-			"To shut it down, block its network access, start it, and then stop it without hibernation",
+			"For a safe shutdown, first block its network access. Only then start the instance and stop it without "+
+			"hibernation",
 			d.config.InstanceID)
 	case reasonSpotInterruption:
 		return newPermanentError("%s is an interrupted Spot Instance, so Quorate can neither fence it nor boot it. "+
@@ -113,7 +115,7 @@ func (d *Device) checkInstanceStore(ctx context.Context, instance *types.Instanc
 	}
 	if len(output.InstanceTypes) != 1 || output.InstanceTypes[0].InstanceStorageSupported == nil {
 		return fmt.Errorf("stopping the instance might erase local disks. "+
-			"EC2 did not report whether the type %q has an instance store", instance.InstanceType)
+			"EC2 did not report whether the type %q has an instance store. Try again", instance.InstanceType)
 	}
 	if *output.InstanceTypes[0].InstanceStorageSupported {
 		return newPermanentError("%s cannot be fenced, because a stop would erase its instance store. "+
@@ -157,7 +159,8 @@ func (d *Device) checkStopProtection(ctx context.Context) error {
 	case err != nil:
 		return d.explainError("DescribeInstanceAttribute", err)
 	case output.DisableApiStop == nil || output.DisableApiStop.Value == nil:
-		return fmt.Errorf("fencing might fail. EC2 did not report whether %s has stop protection", d.config.InstanceID)
+		return fmt.Errorf("fencing might fail. EC2 did not report whether %s has stop protection. Run the test again",
+			d.config.InstanceID)
 	case *output.DisableApiStop.Value:
 		return d.newStopProtectionError()
 	}
@@ -182,9 +185,9 @@ func (d *Device) checkStartPermission(ctx context.Context) error {
 func (d *Device) explainDryRun(action string, err error) error {
 	switch {
 	case err == nil:
-		return newPermanentError("the API endpoint may have executed %s, although the request was a dry run. This "+
-			"endpoint does not handle dry runs as Amazon EC2 does. "+
-			"Set `url` to an endpoint of Amazon EC2, or remove `url`", action)
+		return newPermanentError("the API endpoint may have executed %s, although the request was a dry run. Check "+
+			"now whether the instance was stopped or started. This endpoint does not handle dry runs as Amazon EC2 "+
+			"does. Set `url` to an endpoint of Amazon EC2, or remove `url`", action)
 	case errorCode(err) == "DryRunOperation":
 		return nil
 	}

@@ -80,7 +80,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	}
 	if !wasStopped {
 		reading.State = fencing.PowerTransition
-		reading.Raw = "stopping, although listed as stopped"
+		reading.Raw = "still stopping"
 	}
 	return reading, nil
 }
@@ -199,8 +199,8 @@ func (d *Device) describeInstance(ctx context.Context) (*types.Instance, error) 
 		return nil, d.newNotFoundError()
 	}
 	if len(instances) > 1 || aws.ToString(instances[0].InstanceId) != d.config.InstanceID {
-		return nil, fmt.Errorf("unexpected response to DescribeInstances. EC2 should have listed the instance %s "+
-			"and no other",
+		return nil, fmt.Errorf("unexpected response to DescribeInstances. Quorate asked for %s, but the response "+
+			"lists other instances. If `url` is set, check that it is an Amazon EC2 endpoint",
 			d.config.InstanceID)
 	}
 	d.lastDescription = &instances[0]

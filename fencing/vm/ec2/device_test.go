@@ -44,7 +44,7 @@ func TestStaleStoppedIsNotOff(t *testing.T) {
 	runWithFixture(t, func(t *testing.T, f *fixture) {
 		f.restartWithStaleDescription()
 		f.instance.StopTime = 90 * time.Second
-		f.expectFence(t, fencing.Unknown, "although listed as stopped")
+		f.expectFence(t, fencing.Unknown, "still stopping")
 		time.Sleep(time.Minute)
 		f.expectFence(t, fencing.Confirmed, "")
 	})

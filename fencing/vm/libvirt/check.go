@@ -59,7 +59,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			readiness.AddError(fmt.Errorf("the VM cannot be fenced because of an error on %w", err))
 		} else if err != nil {
 			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
-				"Repair the hypervisor named below, or remove it from `url` if the VM cannot run there.\n%w", err))
+				"Remove a hypervisor from `url` only if the VM cannot run there. Fix this error on %w", err))
 		}
 	}
 	if readiness.Ready() {
@@ -91,8 +91,8 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 	readiness.Unverified = append(readiness.Unverified, fmt.Sprintf(
 		"the privileges to stop and start the VM were not verified, so fencing may be denied. If the hypervisors "+
 			"restrict libvirt with polkit, allow the actions `stop`, `start` and `hibernate` "+
-			"(org.libvirt.api.domain.*) for the VM %s on every hypervisor. Then test a real power-off with "+
-			"`witnessctl cluster test-fencing`", d.vmName))
+			"(org.libvirt.api.domain.*) for the VM %s on every hypervisor. Quorate needs `hibernate` to discard "+
+			"saved VM memory. Test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
 }
 
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,

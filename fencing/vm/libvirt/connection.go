@@ -50,7 +50,8 @@ func (d *Device) connect(ctx context.Context, h *hypervisor) error {
 	}
 	if hasCode(err, golibvirt.ErrAuthFailed, golibvirt.ErrAuthCancelled, golibvirt.ErrAuthUnavailable) {
 		return newPermanentError("libvirt rejected the login. Grant the account permission for the polkit action "+
-			"org.libvirt.unix.manage. SASL is not supported.\n%w", err)
+			"org.libvirt.unix.manage. If libvirt requires SASL, use another login method, because Quorate does not "+
+			"support SASL.\n%w", err)
 	}
 	return err
 }

@@ -72,8 +72,8 @@ func (d *Device) wasLastSeenOnTarget(ctx context.Context, s survey) (bool, error
 		}))
 	})
 	if err := errors.Join(errs...); err != nil {
-		return false, fmt.Errorf("the VM may have migrated to a hypervisor that is not in `url`. To rule this out, "+
-			"Quorate needs the host name of every hypervisor in `url`, but a query failed.\n%w", err)
+		return false, fmt.Errorf("cannot check whether the VM has migrated to a hypervisor that is not in `url`. "+
+			"Check the connection to the hypervisor named below.\n%w", err)
 	}
 	// Several hypervisors may have the same name.
 	for i, status := range s.statuses {

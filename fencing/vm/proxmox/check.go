@@ -54,8 +54,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"quickly and never starts the VM", vmid, script)
 	}
 	if err := d.checkBackupJobs(ctx, &ready); err != nil {
-		ready.AddWarning("The backup jobs could not be read, so it is unknown whether a job backs up VM %d. The VM "+
-			"cannot be fenced during a backup.\n%v",
+		ready.AddWarning("VM %d cannot be fenced during a backup, so check that no backup job includes it. The "+
+			"backup jobs could not be read from Proxmox VE.\n%v",
 			vmid, err)
 	}
 	return ready, nil
@@ -154,11 +154,11 @@ func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) 
 	for _, job := range jobs {
 		condition := ""
 		if isUncertain(job) {
-			condition = ", if the VM is in the pool " + job.Pool
+			condition = fmt.Sprintf("if the VM is in the pool %q, ", job.Pool)
 		}
-		ready.AddWarning("VM %d cannot be fenced during its scheduled backups. The backup job %s (schedule %q) "+
-			"locks the VM%s. Exclude the VM from the job, and back up only the database instead of the whole VM",
-			guest.VMID, job.ID, job.Schedule, condition)
+		ready.AddWarning("%sVM %d cannot be fenced during its scheduled backups. The backup job %s (schedule %q) "+
+			"locks the VM. Exclude the VM from the job, and back up only the database instead of the whole VM",
+			condition, guest.VMID, job.ID, job.Schedule)
 	}
 	return nil
 }

@@ -92,7 +92,7 @@ func TestCheckReportsEachProblemWithoutSwitching(t *testing.T) {
 		"job on another node": {options: withJob(map[string]any{"all": 1, "node": "pve2"})},
 		"job with other pool": {options: withJob(map[string]any{"pool": "web"}), guest: fake.VMOptions{Pool: "db"}},
 		"job with the pool": {
-			options: withJob(map[string]any{"pool": "db"}), guest: fake.VMOptions{Pool: "db"}, wantWarning: "pool db",
+			options: withJob(map[string]any{"pool": "db"}), guest: fake.VMOptions{Pool: "db"}, wantWarning: `pool "db"`,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -100,13 +100,14 @@ func (e *endpoint) explainError(err error) error {
 	var certificateErr *tls.CertificateVerificationError
 	switch {
 	case errors.Is(err, pve.ErrForbidden):
-		return fmt.Errorf("%w: the API token lacks a privilege. Grant it with `pveum acl modify`:\n%w",
+		return fmt.Errorf("%w: the API token lacks a privilege. Grant the missing privilege with `pveum acl "+
+			"modify`.\n%w",
 			fencing.ErrPermanent, err)
 	case errors.Is(err, pve.ErrNotAuthorized):
 		return fmt.Errorf("%w: %s rejected the API token. Check `token_id` and `token`, and that the token "+
 			"has not expired", fencing.ErrPermanent, e.host)
 	case errors.As(err, &certificateErr):
-		return fmt.Errorf("%w: the certificate of %s is not trusted. Set `cert_sha256` or `ca_file`:\n%w",
+		return fmt.Errorf("%w: the certificate of %s is not trusted. Set `cert_sha256` or `ca_file`.\n%w",
 			fencing.ErrPermanent, e.host, certificateErr)
 	case errors.Is(err, pve.ErrNodeUnreachable):
 		return fmt.Errorf("%s cannot reach the node that hosts the VM:\n%w", e.host, err)

@@ -208,7 +208,7 @@ func TestUnlockedBackupInStopModeIsNotOff(t *testing.T) {
 	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
 		l.vm.Backup(10*time.Minute, true)
 		l.vm.Unlock()
-		l.expectUnconfirmed(t, "stopped, but its backup is still running")
+		l.expectUnconfirmed(t, "stopped, but the VM's backup is still running")
 	})
 }
 
@@ -230,7 +230,7 @@ func TestMissingLogOfABackupIsNotOff(t *testing.T) {
 	runWithVM(t, fake.VMOptions{}, func(t *testing.T, l *lab) {
 		l.vm.QueueBackup()
 		l.rewrite = strings.NewReplacer("INFO: trying to get global lock", "unable to open file")
-		l.expectUnconfirmed(t, "the log of its task vzdump is missing")
+		l.expectUnconfirmed(t, "an active vzdump task has no log")
 	})
 }
 

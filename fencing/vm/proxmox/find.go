@@ -44,7 +44,7 @@ func (d *Device) FindVMs(ctx context.Context, query fencing.VMQuery) ([]fencing.
 			for i := worker; i < len(guests) && ctx.Err() == nil; i += maxConnections {
 				var err error
 				if matches[i], err = d.current.matchVM(ctx, guests[i], query); err != nil {
-					fail(fmt.Errorf("the search is incomplete, because VM %d on the node %s cannot be read: %w",
+					fail(fmt.Errorf("the search is incomplete, because VM %d on the node %s cannot be read.\n%w",
 						guests[i].VMID, guests[i].Node, err))
 				}
 			}

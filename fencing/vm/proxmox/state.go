@@ -161,7 +161,7 @@ func (d *Device) verifyStopped(ctx context.Context, first vmStatus) (observation
 	}
 	if d.location.Node != guest.Node || status.HA.Managed != first.HA.Managed {
 		return observation{}, responseError{errors.New(
-			"the power state is unknown, because the VM's node or HA setting changed during the query")}
+			"the VM's node or HA setting changed during the query. Try again")}
 	}
 	return classifyStatus(status, d.location.config), nil
 }
@@ -177,9 +177,9 @@ func (o observation) checkStoppable(vmid int) error {
 			"cancel that task. If no task is running, run `qm unlock %[1]d`", vmid, o.status.Lock)
 	case o.wasKilled:
 		// More stop tasks would push the evidence out of the node's task list.
-		return fmt.Errorf("VM %d may still be writing to its disk. Proxmox VE sent SIGKILL to QEMU, but does not "+
-			"check that the process exits. Verify on the node that the process is gone, "+
-			"and then run `witnessctl fence confirm-off`", vmid)
+		return fmt.Errorf("VM %d may still be writing to its disk. During an earlier stop, Proxmox VE sent SIGKILL "+
+			"to QEMU without checking that the process exited. Verify on the node that the process is gone, and "+
+			"then run `witnessctl fence confirm-off`", vmid)
 	case o.status.HA.State == "error":
 		return fmt.Errorf("VM %d cannot be fenced because its HA resource is in the state `error`. "+
 			"To clear the error and stop the VM, run `ha-manager set vm:%[1]d --state disabled`", vmid)

@@ -53,7 +53,8 @@ func isSuccess(exitStatus string) bool {
 // depend on which witness stopped the VM.
 func (e *endpoint) inspectTasks(ctx context.Context, guest resource) (observation, error) {
 	if isActive, err := e.isInBackupJob(ctx, guest); err != nil || isActive {
-		return observation{state: fencing.PowerTransition, summary: "stopped, but its backup is still running"}, err
+		return observation{state: fencing.PowerTransition, summary: "stopped, but the VM's backup is still " +
+			"running"}, err
 	}
 	path := fmt.Sprintf("%s/tasks?source=all&limit=%d&vmid=%d", nodePath(guest.Node), listLimit, guest.VMID)
 	tasks, err := fetchData[[]task](ctx, e, path)
@@ -64,7 +65,7 @@ func (e *endpoint) inspectTasks(ctx context.Context, guest resource) (observatio
 	var newest int64
 	for _, t := range tasks {
 		if t.isActive() && !slices.Contains(harmlessTasks, t.Type) {
-			return observation{state: fencing.PowerTransition, summary: "stopped, task " + t.Type + " is active"}, nil
+			return observation{state: fencing.PowerTransition, summary: "stopped, but busy with task " + t.Type}, nil
 		}
 		// A start succeeds only after the previous process has exited, and it ends a pending reboot.
 		if t.Type == "qmstart" && isSuccess(t.Status) && t.StartTime > lastStart.StartTime {
@@ -97,7 +98,7 @@ func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit i
 	lines, err := fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
 	// The API reports a missing log file as a successful response with this line.
 	if len(lines) == 1 && strings.HasPrefix(lines[0].Text, "unable to open file") && t.isActive() {
-		return nil, responseError{fmt.Errorf("stopped, but the log of its task %s is missing", t.Type)}
+		return nil, responseError{fmt.Errorf("stopped, but an active %s task has no log. Retry later", t.Type)}
 	}
 	return lines, err
 }

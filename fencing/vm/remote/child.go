@@ -152,8 +152,8 @@ func (c *child) awaitGreeting(ctx context.Context) error {
 	case <-c.alive.Done():
 		return context.Cause(c.alive)
 	case <-ctx.Done():
-		return fmt.Errorf("%s is still starting, so the fence device was not contacted. Try again in a minute. "+
-			"Cause: %w",
+		return fmt.Errorf("the helper program %s is still starting, so the fence device was not contacted. Try "+
+			"again in a minute. Cause: %w",
 			ProgramName, ctx.Err())
 	}
 }

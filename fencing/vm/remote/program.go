@@ -70,7 +70,7 @@ func (p *program) endCall() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.idleTimer == timer {
-			p.current.kill(errors.New(ProgramName + " was stopped because it was idle"))
+			p.current.kill(errors.New("the helper program " + ProgramName + " was shutting down. Try again"))
 		}
 	})
 	p.idleTimer = timer

@@ -187,7 +187,7 @@ func (s *server) createDevice(req *request) (vm.Device, error) {
 	}
 	config, err := parse(req.Settings, req.Purpose)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s rejects the settings of the device: %w", fencing.ErrPermanent, ProgramName, err)
+		return nil, fmt.Errorf("%w: the device settings are invalid: %w", fencing.ErrPermanent, err)
 	}
 	device := build(config)
 	if tracker, ok := device.(fencing.StopTracker); ok {
@@ -217,7 +217,8 @@ func callDevice(ctx context.Context, device vm.Device, req *request, resp *respo
 		resp.VMs, err = device.FindVMs(ctx, req.Query)
 	default:
 		err = fmt.Errorf("%w: internal error. "+
-			"The program %s does not know the method %q", fencing.ErrPermanent, ProgramName, req.Method)
+			"The program %s does not know the method %q. Please report this bug",
+			fencing.ErrPermanent, ProgramName, req.Method)
 	}
 	resp.Timing = new(device.TimingOverrides())
 	if tracker, ok := device.(fencing.StopTracker); ok {

@@ -106,8 +106,8 @@ func (d *Device) On(ctx context.Context) error {
 	if err := d.switchPower(ctx, current.ref, poweredOff); err != nil && !errors.Is(err, fencing.ErrAlreadyInState) {
 		return err
 	}
-	return errors.New("the VM is not powered on yet. Quorate first had to discard the saved memory of the suspended " +
-		"VM. The next attempt will power the VM on")
+	return errors.New("the VM was suspended, so Quorate first discarded its saved memory. The VM still needs to be " +
+		"powered on")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.
@@ -160,7 +160,8 @@ func (d *Device) awaitTask(ctx context.Context, ref reference) error {
 		})
 		if err != nil {
 			// The error is not wrapped. ErrPermanent would claim that the command was not executed.
-			return fmt.Errorf("%w: the result of the task %s is unknown: %v", fencing.ErrNoResponse, ref.Value, err)
+			return fmt.Errorf("%w. vSphere accepted the power command as %s, but its result is unknown: %v",
+				fencing.ErrNoResponse, ref.Value, err)
 		}
 		switch property[types.TaskInfoState](task, "info.state") {
 		case types.TaskInfoStateSuccess:
@@ -169,7 +170,8 @@ func (d *Device) awaitTask(ctx context.Context, ref reference) error {
 			return explainError(reportedFault{property[types.LocalizedMethodFault](task, "info.error")})
 		}
 		if !retry.Sleep(ctx, pause) {
-			return fmt.Errorf("%w: the task %s has not finished", fencing.ErrNoResponse, ref.Value)
+			return fmt.Errorf("%w with a result in time. The vSphere power command (%s) has not finished",
+				fencing.ErrNoResponse, ref.Value)
 		}
 	}
 }

@@ -19,7 +19,7 @@ var (
 
 	errFreeLicense = errors.New("the VM cannot be fenced, because the license of its ESXi host refuses API commands. " +
 		"Assign a license that includes the vSphere API")
-	errMethodDisabled = errors.New("vCenter has disabled the power command for this VM. " +
+	errMethodDisabled = errors.New("vCenter has disabled this power command for this VM. " +
 		"A backup or replication job may have locked the VM. Wait for the job to end, or remove the lock")
 )
 

@@ -73,7 +73,7 @@ func (s status) powerState() (fencing.PowerState, string) {
 		return fencing.PowerUnknown, raw
 	case s.isFaultTolerant():
 		// The secondary VM may have taken over on another host.
-		return fencing.PowerUnknown, raw + ", but uses Fault Tolerance"
+		return fencing.PowerUnknown, raw + ", but its Fault Tolerance secondary may be running"
 	case s.startingTask != "":
 		// The reported power state changes only when the task ends.
 		return fencing.PowerTransition, raw + ", but busy with " + s.startingTask

@@ -118,7 +118,7 @@ func parseOptions(body []byte) (options, *DecodeError) {
 // first error. An empty or truncated body is also an error.
 func forEachOption(body []byte, visit func(Option, []byte) *DecodeError) *DecodeError {
 	if len(body) == 0 {
-		return &DecodeError{Reason: "the data contains no options"}
+		return &DecodeError{Reason: "the message body is empty"}
 	}
 	for len(body) > 0 {
 		if len(body) < 4 {

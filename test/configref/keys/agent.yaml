@@ -22,7 +22,7 @@
   default: /var/lib/witness-agent
   example: /srv/witness-agent
 - key: watchdog
-  text: The watchdog device, which resets this host if it hangs while it is the primary (self-fencing). No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
+  text: The watchdog device for self-fencing. If this host hangs while it is the primary, the watchdog resets the host. No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
   example: /dev/watchdog0
 - key: watchdog_timeout
   text: The timeout that the agent sets on the watchdog, from 1s to 10m. It must be at least `stop_timeout`. A failover that relies on the watchdog waits for twice this timeout.
@@ -68,11 +68,11 @@
 - key: leases[].hooks
   text: Shell commands that run after a role change, for example to notify another service.
 - key: leases[].hooks.promoted
-  text: Runs after a promotion. If the command fails, the primary steps down.
+  text: A shell command that runs after this host has been promoted. If the command fails, the primary steps down.
   typical: true
   example: systemctl start shop-jobs.timer
 - key: leases[].hooks.demoted
-  text: Runs after each demotion or stop, and can run twice for the same demotion. If the command fails, the failover still proceeds, so do not rely on this hook to prevent split-brain.
+  text: A shell command that runs each time the agent demotes or stops the service. It can run twice for the same demotion. If the command fails, the failover still proceeds, so do not rely on this hook to prevent split-brain.
   typical: true
   example: systemctl stop shop-jobs.timer
 - key: leases[].galera
@@ -102,7 +102,7 @@
   default_text: starts the systemd unit `mariadb`
   example: [systemctl, start, mariadb@shop]
 - key: leases[].galera.bootstrap
-  text: A command, with its arguments, that bootstraps the Galera cluster from this server, after recovering the server's last committed position. The command must exit when the server is ready. If you set this key, also set `start`.
+  text: A command, with its arguments, that bootstraps the Galera cluster from this server. The command must first recover the server's last committed position, as `galera_new_cluster` does. It must exit when the server is ready. If you set this key, also set `start`.
   typical: true
   default_text: "`galera_new_cluster`"
   example: [galera_new_cluster, mariadb@shop]
@@ -190,7 +190,7 @@
   text: The new name of each command that you renamed with `rename-command`. Use the same names on all members.
   example: {CONFIG: ADMINCONFIG}
 - key: leases[].valkey.synchronous
-  text: Makes the primary temporarily refuse writes when its last replica disconnects. Writes resume once the witnesses have recorded that the primary has no replica.
+  text: Limits data loss by making the primary refuse writes when its last replica disconnects. Writes resume once the witnesses have recorded that the replica is down and must not be promoted.
   example: true
 - key: leases[].valkey.discard_diverged_data
   text: Lets a former primary rejoin as a replica without saving its unreplicated writes. Those writes are lost, so use this setting only for caches.
@@ -218,7 +218,7 @@
 - key: leases[].pacemaker
   text: Runs a Pacemaker resource group on only one node at a time. The witnesses give the lease to one node, and the group can start only there. The group's first resource must be of the type `ocf:quorate:lease`.
 - key: leases[].pacemaker.ticket
-  text: The name of a Pacemaker ticket, for failover between two Pacemaker clusters (as with booth). The witnesses choose the node that runs the resource group, and the agent on that node grants the ticket. Without this key, Pacemaker chooses the node.
+  text: The name of a Pacemaker ticket, for failover between two Pacemaker clusters (as with booth). With this key, the witnesses choose the node that runs the resource group. The agent on that node grants the ticket to its own Pacemaker cluster. Without this key, Pacemaker chooses the node.
   typical: true
   example: shop
 - key: leases[].ctdb
@@ -244,7 +244,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: virtual_ips
-  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. The cluster must be an entry of `leases`, a Patroni cluster or a corosync cluster. If this file has no `leases`, the agent needs no watchdog, and its account needs only the role `viewer`.
+  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. VIPs work for Patroni clusters, corosync clusters, and the clusters that are listed under `leases`. If `agent.yaml` has no `leases`, the agent needs no watchdog, and its account needs only the role `viewer`.
 - key: virtual_ips[].cluster
   text: The name of the cluster.
   required: true
@@ -281,7 +281,7 @@
 - key: storage_checks
   text: The GlusterFS volumes and Ceph clusters whose state this host reports. Each entry needs either `gluster` or `ceph`.
 - key: storage_checks[].name
-  text: The name of the check in the cluster configuration.
+  text: The name under which this storage check appears in the cluster configuration.
   required: true
   example: files
 - key: storage_checks[].host
@@ -345,7 +345,7 @@
   default_text: pgBackRest's default
   example: /etc/pgbackrest/shop.conf
 - key: tasks[].pgbackrest.repo
-  text: The number of the repository.
+  text: The number of the pgBackRest repository, as in pgBackRest's `--repo` option.
   default: 1
   example: 2
 - key: tasks[].pgbackrest.user

@@ -9,7 +9,7 @@
   typical: true
   example: south
 - key: join
-  text: The join token from `witnessctl witness invite`. It requires `name`.
+  text: The join token from `witnessctl witness invite`. If you set this key, also set `name`.
   example: TOKEN
 - key: interface
   text: The name or MAC address of the network interface.
@@ -40,7 +40,7 @@
   default_text: from DHCP, or `pool.ntp.org`
   example: [ntp1.example.org]
 - key: anycast
-  text: The addresses that the appliance assigns to its loopback interface. List the addresses of `bgp.dns_anycast` in `quorate.yaml`.
+  text: The anycast addresses at which the witnesses answer DNS queries. Copy them from `bgp.dns_anycast` in `quorate.yaml`. The appliance assigns them to its loopback interface.
   example: [10.100.0.53]
 - key: unhealthy_timeout
   text: How long the witness can be unhealthy before the machine reboots. The minimum is 1m. If a reboot does not help, the timeout doubles.

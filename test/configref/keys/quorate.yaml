@@ -14,7 +14,7 @@
   text: A label for the region of the site. It is informational only.
   example: eu-west
 - key: sites[].jurisdiction
-  text: "The legal jurisdiction of the site. The `residency` setting of a service refers to this label. DNS pools with `routing_policy: network` use the label too. If a client's site has no healthy server, they send the client to another site in the same jurisdiction."
+  text: "The legal jurisdiction of the site. A service's `residency` setting uses these labels to limit where its data may be stored. DNS pools with `routing_policy: network` use the label too. If a client's site has no healthy server, such a pool sends the client to another site in the same jurisdiction."
   example: EU
 - key: sites[].egress_price
   text: The price of the data that this site sends to other sites. `witnessctl cluster traffic` uses it to show the cost of replication.
@@ -42,7 +42,7 @@
   default_text: "`site` in `witnessd.yaml`"
   example: north
 - key: witnesses[].powered_by
-  text: The fence devices, such as PDU outlets, that would also cut the power of this witness.
+  text: The fence devices, such as PDU outlets, that supply this witness with power. Fencing a host with such a device would also power off the witness.
   example: [pdu-a]
 - key: witnesses[].uplink
   text: A label for the network link or provider that connects this witness to the other witnesses.
@@ -54,7 +54,7 @@
   text: A label for the power feed of the witness.
   example: feed-a
 - key: witnesses[].depends_on
-  text: The shared services that the witness needs, for warnings about single points of failure. Each entry is `dns`, `identity` (an identity provider) or `ntp`. To distinguish two services of one type, append a colon and a name.
+  text: The shared services that the witness needs. Quorate uses this list to warn about single points of failure. Each entry is `dns`, `identity` (an identity provider) or `ntp`. To distinguish two services of one type, append a colon and a name.
   example: ["dns:corp", ntp]
 
 - key: hosts
@@ -81,7 +81,7 @@
   text: Labels for the redundant network links of the host. Quorate uses these labels only to find single points of failure.
   example: [switch-a, switch-b]
 - key: hosts[].hypervisor
-  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. If a witness runs on the same machine, give that witness the same label. If the host's fence device reports a hypervisor name, Quorate uses that name instead. This key also marks the host as a VM, so failovers do not rely on its watchdog unless the cluster sets `guest_watchdog` to `assume`.
+  text: A label for the physical machine, if the host is a VM. Quorate uses this label to find single points of failure. If a witness runs on the same machine, give that witness the same label. If the host's fence device reports a hypervisor name, Quorate uses that name instead. This key also marks the host as a VM. A watchdog cannot reset a paused VM, so by default failovers do not rely on a VM's watchdog (see the cluster's `guest_watchdog`).
   example: esx1
 - key: hosts[].depends_on
   text: What the host needs in order to work, such as a DNS resolver. Each entry is `third-party:NAME`, `service:NAME` or `cluster:NAME`.
@@ -109,11 +109,11 @@
   required: true
   example: redfish
 - key: devices[].site
-  text: The site whose network the witnesses need in order to reach the device. Quorate uses this key only to predict the effect of a site failure.
+  text: The site whose failure would make the device unreachable. Quorate uses this key only to predict the effect of a site failure.
   default_text: the site of the host
   example: north
 - key: devices[].hypervisor
-  text: The hypervisor that this device powers off, with all its VMs. Use the name that libvirt or Proxmox VE reports. To use this device as a fallback for a VM, add it to the VM's `fence` list with a higher `level` than the VM's `libvirt` or `proxmox` device. The device is used only if the hypervisor is unreachable.
+  text: The hypervisor that this device powers off, with all its VMs. Use the name that libvirt or Proxmox VE reports. Such a device, for example the hypervisor's BMC, is a fallback for fencing a VM. Quorate uses it only if the hypervisor is unreachable. In the VM's `fence` list, give this device a higher `level` than the `libvirt` or `proxmox` device.
   example: pve1
 - key: devices[].power_feed
   text: A label for the power feed of the device itself. It is used only to warn about single points of failure.
@@ -359,7 +359,7 @@
   text: The write community, which SNMP versions 1 and 2c require. It is sent unencrypted, so an attacker on the network can switch every outlet.
   example: CHANGE-ME
 - key: devices[].settings(pdu).timeout
-  text: How long the driver waits for a response before it retries an SNMP request. For a power command, it waits up to three times this value in total, but at least 3 seconds.
+  text: How long the driver waits for a response before it retries an SNMP request. The timeout for a power command is three times this value or 3 seconds, whichever is longer.
   default: 1s
   example: 3s
 - key: devices[].settings(pdu).call_timeout
@@ -367,7 +367,7 @@
   default: 5s
   example: 10s
 - key: devices[].settings(pdu).confirm_off_time
-  text: How long the outlets must stay off before the driver confirms the power-off. This wait applies only if the outlets were already off, or if the PDU did not respond to the command. Choose a time longer than the PDU's power cycle, so that a reboot is not mistaken for a power-off.
+  text: How long the outlets must stay off before the driver confirms the power-off. This wait applies only if the outlets were already off, or if the PDU did not respond to the command. In those cases, the PDU might be rebooting the host and about to restore power. Choose a time longer than the outlets stay off during such a reboot.
   default_text: "`20s`, or `5s` for a PDU that reports pending commands and its uptime"
   example: 30s
 - key: devices[].settings(pdu).object_id
@@ -427,7 +427,7 @@
   required: true
   example: 5c1f0a52-7e0b-4c55-9a41-0d6f3b8e2a17
 - key: devices[].settings(proxmox).cert_sha256
-  text: The SHA-256 fingerprints of the certificates of the nodes, in the order of `url` and separated by commas. A single fingerprint applies to all nodes.
+  text: The SHA-256 fingerprints of the certificates of the nodes, in the order of `url` and separated by commas. If you give only one fingerprint, it applies to all nodes.
   example: 4f0c6d1e8a7b42c39d5e0f1a2b3c4d5e6f708192a3b4c5d6e7f8091a2b3c4d5e
 - key: devices[].settings(proxmox).ca_file
   like: devices[].settings(redfish).ca_file
@@ -511,7 +511,7 @@
   default: 30s
   example: 1m
 - key: devices[].settings(agent).attempt_timeout
-  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. Even with a higher value, one attempt ends after 75 s (50 s if a later fencing level can also power the host off). If the device needs longer, set a value between `2m` and `10m`. When an operator requests a power-off, the witnesses then repeat the attempt until this time has passed.
+  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. One attempt never lasts longer than 75 s, or 50 s if a later fencing level can also power the host off. A slower device therefore needs retries. Automatic failovers always retry. To also retry power-offs that an operator requests, set a value between `2m` and `10m`. The witnesses then retry for that long.
   default: 45s
   example: 55s
 - key: devices[].settings(agent).name
@@ -573,7 +573,7 @@
   text: Allows the driver to stop an instance whose type has local disks (an instance store). Every power-off, including a test, erases those disks.
   example: true
 - key: devices[].settings(ec2).url
-  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use another cloud's EC2-compatible API. Such an API may ignore Quorate's dry-run flag and really stop the instance.
+  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use another cloud's EC2-compatible API. Quorate checks its permissions by sending a stop request marked as a dry run, and such an API may really stop the instance.
   default_text: the standard endpoint of `region`
   example: https://ec2.eu-west-1.api.aws
 - key: devices[].settings(ec2).ca_file
@@ -641,7 +641,7 @@
   required: true
   example: client.db1
 - key: devices[].settings(ceph).pools
-  text: Every Ceph pool to which the host can write, separated by commas. An outage of an unlisted pool or its file system then does not delay fencing. Without this setting, an outage of any pool can delay fencing.
+  text: Every Ceph pool to which the host can write, separated by commas. By default, an outage of any Ceph pool or file system can delay fencing. With this setting, only the listed pools and their file systems can cause such a delay.
   example: rbd
 - key: devices[].settings(ceph).ssh_hosts
   text: The admin hosts on which the Ceph client runs, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, the Ceph client runs on the witness.
@@ -681,13 +681,13 @@
   example: rack4-db1
 
 - key: devices[].settings(watchdog)
-  text: Records that a host has a watchdog, for information only. Quorate never uses this entry to confirm that the host is off, and the watchdog also works if you omit the entry.
+  text: Records that a host has a watchdog, for information only. The watchdog works with or without this entry. Quorate never uses the entry to confirm that the host is off.
 - key: devices[].settings(watchdog).timeout
   text: "The timeout of the watchdog, as shown by `wdctl`, from 1s to 10m. With `on_unconfirmed_fencing: lease-expiry`, the cluster's `self_fencing_margin` must be at least this long."
   required: true
   example: 15s
 - key: devices[].settings(watchdog).feed_interval
-  text: How long, at most, the host keeps restarting its watchdog timer after its last lease renewal.
+  text: How long the host may keep feeding (pinging) its watchdog after it last renewed its lease with the witnesses.
   default: 0s
   example: 5s
 - key: devices[].settings(watchdog).margin
@@ -750,7 +750,7 @@
   required: true
   example: db2 has less memory
 - key: clusters[].fencing
-  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a failover needs a watchdog or synchronous replication. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as the quorum device votes for the other side of a network partition. With `off`, Quorate fences no node.
+  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a watchdog or synchronous replication must keep the old primary from committing writes. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as its side of a network partition loses the vote of the quorum device (the witnesses). With `off`, Quorate fences no node.
   values: [required, self, none, on-request, proactive, "off"]
   default_text: "`required`, or `on-request` for corosync"
   example: required
@@ -760,7 +760,7 @@
   default_text: "`on`, unless `fencing` is `none`"
   example: observe
 - key: clusters[].accepted_evidence
-  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`, and `storage` requires `data_on_ceph`.
+  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`. To list `storage`, you must also set `data_on_ceph`.
   values: [observed-off, feeds-off, storage, sync-replication, self-fenced, confirmed-by-operator]
   default_text: all values
   example: [observed-off, feeds-off, confirmed-by-operator]
@@ -774,7 +774,7 @@
   default_text: "`0s` for Patroni, `1s` for a lease"
   example: 5s
 - key: clusters[].guest_watchdog
-  text: Whether the watchdog of a VM counts as evidence that a failed primary has stopped. A host counts as a VM if it has the `hypervisor` key, or a fence device with the driver `libvirt`, `proxmox`, `vsphere` or `ec2`. A watchdog does not reset a paused VM, so `assume` risks split-brain.
+  text: Whether a failover relies on a VM's watchdog to stop a failed primary (`assume`) or not (`ignore`). A host counts as a VM if it has the `hypervisor` key, or a fence device with the driver `libvirt`, `proxmox`, `vsphere` or `ec2`. A watchdog does not reset a paused VM, so `assume` risks split-brain.
   values: [ignore, assume]
   default: ignore
   example: assume
@@ -787,8 +787,8 @@
   default_text: "`auto`, except for corosync"
   example: manual
 - key: clusters[].fence_limit
-  text: How many times one host can be powered off within `fence_window`. Further power-offs are blocked unless an operator overrides the limit.
-  default_text: 3 for requests, 10 including automatic fencing
+  text: How many times one host can be powered off within `fence_window`. Further power-offs are blocked unless an operator overrides the limit. By default, Quorate refuses requests from operators and clients after 3 power-offs, and stops automatic fencing after 10. If you set this key, your value replaces both limits.
+  default_text: 3 for requests, 10 for automatic fencing
   example: 5
 - key: clusters[].fence_window
   text: The period in which power-offs count toward `fence_limit`.
@@ -842,7 +842,7 @@
   default: 0s
   example: 10s
 - key: clusters[].self_fencing
-  text: "For lease clusters, what the witnesses trust to stop a failed primary without a power-off (self-fencing). With `watchdog`, they trust only a hardware watchdog. With `software`, they also trust `witness-agent` alone, which risks split-brain if the primary's kernel hangs. With `fencing: self`, a member is promoted only if it has a trusted way to stop itself."
+  text: "For lease clusters, how a failed primary must stop itself (self-fencing) for a failover to proceed without a power-off. With `watchdog`, the host needs a hardware watchdog. With `software`, the witnesses also trust `witness-agent` to stop the service without a watchdog. That risks split-brain if the primary's kernel hangs. If the cluster has `fencing: self`, only members that can stop themselves in the required way are promoted."
   values: [watchdog, software]
   default: watchdog
   example: software
@@ -853,7 +853,7 @@
   text: For lease clusters, the name of a group of clusters whose primaries must run on the same host. A group can have up to 16 clusters. The clusters must have the same hosts and the same `preferred_site`.
   example: shop-stack
 - key: clusters[].max_lag
-  text: For lease clusters, how far a replica can lag and still be promoted. The unit depends on the service, such as bytes for Redis. A higher value allows more data loss.
+  text: For lease clusters, how far a replica can lag and still be promoted. The unit depends on the service. For Redis, it is bytes. A higher value allows more data loss.
   default_text: no limit
   example: 1048576
 - key: clusters[].max_lag_time
@@ -877,7 +877,7 @@
   required: true
   example: 192.0.2.10
 - key: clusters[].service_addresses[].method
-  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The route's next hop is the primary's host. Quorate uses that host's first address of the matching IP version, and skips link-local addresses. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
+  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The route's next hop is the first IPv4 address of the primary's host, or the first IPv6 address for an IPv6 route. Link-local addresses are skipped. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
   required: true
   values: [bgp, vip]
   example: bgp
@@ -916,7 +916,7 @@
   default_text: 5, or the normal TTL if that is lower
   example: 2
 - key: clusters[].primary_dns_policy.when_empty
-  text: The DNS response while there is no primary. With `last-good`, the name resolves to the previous primary until that primary's host is fenced. With `fixed`, the name resolves to the addresses in the key `fixed`.
+  text: The DNS response while there is no primary. With `last-good`, the name resolves to the previous primary until that primary's host is fenced. With `fixed`, the name resolves to the addresses that you list in this policy's `fixed` key.
   values: [last-good, nodata, servfail, fixed]
   default_text: "`dns_when_no_primary`"
   example: nodata
@@ -939,7 +939,7 @@
 - key: clusters[].replica_dns_policy.degraded_ttl
   like: clusters[].primary_dns_policy.degraded_ttl
 - key: clusters[].replica_dns_policy.when_empty
-  text: The DNS response while there is no healthy replica. With `fixed`, the name resolves to the addresses in the key `fixed`.
+  text: The DNS response while there is no healthy replica. With `fixed`, the name resolves to the addresses that you list in this policy's `fixed` key.
   values: [nodata, servfail, fixed]
   default: nodata
   example: servfail
@@ -1084,9 +1084,9 @@
 - key: services[].residency
   text: The jurisdictions in which the service's data may be stored. This limit applies to all clusters that the service depends on, directly or indirectly. Each member of those clusters must be at a site that has a `jurisdiction`. See [Data residency](../guides/data-residency.md).
 - key: services[].residency.primary
-  text: The jurisdictions in which a member may be promoted to primary. If the primary already runs elsewhere, Quorate reports it but does not stop it.
+  text: The jurisdictions in which a member may be promoted to primary. If the primary already runs elsewhere, Quorate reports the violation but does not stop the primary.
   typical: true
-  default_text: those of `replicas`
+  default_text: the jurisdictions in `replicas`
   example: [IE]
 - key: services[].residency.replicas
   text: The jurisdictions in which replicas may run. The list must include every jurisdiction in `primary`.
@@ -1169,7 +1169,7 @@
   default_text: the pool's `name`
   example: shop
 - key: pools[].routing_policy
-  text: Which healthy targets a DNS response contains. With `ordered`, it contains the targets with the lowest `priority` number. With `all`, it contains all healthy targets. With `weighted`, each client network gets one target, chosen in proportion to `weight`. With `network`, a client gets the targets whose `networks` contain its address.
+  text: Which healthy targets a DNS response contains. With `ordered`, it contains the targets with the lowest `priority` number. With `all`, it contains all healthy targets. With `weighted`, each client network gets one target, chosen in proportion to `weight`. With `network`, a client gets the targets whose `networks` contain the client's address.
   values: [ordered, all, weighted, network]
   default: ordered
   example: all
@@ -1219,7 +1219,7 @@
   default: 0
   example: 1
 - key: pools[].targets[].weight
-  text: "This target's relative share of the client networks, for `routing_policy: weighted`."
+  text: "The weight for `routing_policy: weighted`. A target with weight 2 serves about twice as many client networks as a target with weight 1."
   default: 1
   example: 3
 - key: pools[].targets[].networks
@@ -1280,7 +1280,7 @@
 - key: pools[].dns_policy.degraded_ttl
   like: clusters[].primary_dns_policy.degraded_ttl
 - key: pools[].dns_policy.when_empty
-  text: The DNS response while no target is healthy. With `last-good`, the pool returns the most recently healthy targets. With `all`, it returns all targets. With `fixed`, it returns the addresses in the key `fixed`. Fenced hosts are never returned.
+  text: The DNS response while no target is healthy. With `last-good`, the pool returns the most recently healthy targets. With `all`, it returns all targets. With `fixed`, it returns the addresses that you list in this policy's `fixed` key. Fenced hosts are never returned.
   values: [nodata, servfail, last-good, all, fixed]
   default: nodata
   example: all
@@ -1334,7 +1334,7 @@
   default_text: "`30s`, or `9s` with `dns_anycast`"
   example: 15s
 - key: bgp.graceful_restart
-  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). If `dns_anycast` has an IPv4 address, graceful restart is always off for IPv4 routes. The same applies to IPv6.
+  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). If `dns_anycast` has an IPv4 address, graceful restart is always off for IPv4 routes. If it has an IPv6 address, graceful restart is always off for IPv6 routes.
   values: ["on", "off"]
   default_text: "`on`"
   example: "off"
@@ -1343,7 +1343,7 @@
   default_text: "`2m`"
   example: 5m
 - key: bgp.without_quorum
-  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. If another witness announces a newer route, routers prefer that route. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
+  text: Whether a witness without a quorum keeps or withdraws its routes to the service addresses. With `keep`, a route can become outdated, but routers prefer any newer route from another witness. With `withdraw`, the service addresses are unreachable while no witness has a quorum.
   values: [keep, withdraw]
   default_text: "`keep`"
   example: withdraw
@@ -1369,7 +1369,7 @@
   required: true
   example: 65000
 - key: routers[].witnesses
-  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. If all of these witnesses are without a quorum during a failover, the router does not learn the new route.
+  text: The witnesses that connect to the router. Each must be in the top-level list `witnesses`. After a failover, the router learns the new route only if at least one of these witnesses has quorum.
   default_text: all witnesses
   example: [w1, w2]
 - key: routers[].settings
@@ -1489,7 +1489,7 @@
   default: 1m
   example: 5m
 - key: alerts.flap_window
-  text: An alert counts as flapping if it fires again within this time. A flapping alert resolves only after the problem has been gone for this long.
+  text: An alert counts as flapping if it resolves and then fires again within this time. A flapping alert resolves only after the problem has been gone for this long.
   default: 2h
   example: 1h
 - key: alerts.escalate_after
@@ -1916,7 +1916,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime. That endpoint defines the cluster's test client.
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime. The Quorate client that connects to that endpoint is called the cluster's test client.
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1973,7 +1973,7 @@
 - key: endpoints[].settings(postgres).tls
   text: Whether the connection uses TLS. The server's certificate is verified only if `ca` is set.
   values: [prefer, require, "off"]
-  default_text: "`prefer`, or `require` with a certificate setting"
+  default_text: "`prefer`, or `require` if `ca` or `client_cert` is set"
   example: require
 - key: endpoints[].settings(postgres).ca
   text: The CA certificates that verify the server, as PEM text.
@@ -2050,7 +2050,7 @@
   typical: true
   values: [require, "off"]
   refused: [prefer]
-  default_text: "`off`, or `require` with a certificate setting"
+  default_text: "`off`, or `require` if `ca` or `client_cert` is set"
   example: require
 - key: endpoints[].settings(redis).ca
   like: endpoints[].settings(postgres).ca
@@ -2092,7 +2092,7 @@
 - key: endpoints[].settings(pgbouncer).password
   like: endpoints[].settings(postgres).password
 - key: endpoints[].settings(pgbouncer).drain_timeout
-  text: How long running transactions can take to finish. All other clients wait during this time.
+  text: How long a switchover waits for running transactions to finish. All other clients wait during this time.
   default: 5s
   example: 10s
 - key: endpoints[].settings(pgbouncer).on_drain_timeout
@@ -2101,7 +2101,7 @@
   default: abort
   example: terminate
 - key: endpoints[].settings(pgbouncer).dns_wait
-  text: How long PgBouncer's DNS resolver can keep returning the old primary's address. Use 1 second more than the TTL that the primary's DNS name has during a switchover (`degraded_ttl`).
+  text: How long PgBouncer's DNS resolver can keep returning the old primary's address. Set it to the cluster's `primary_dns_policy.degraded_ttl` plus 1 second, because that TTL applies during a switchover.
   default: 6s
   example: 3s
 - key: endpoints[].settings(pgbouncer).reload
@@ -2191,10 +2191,10 @@
 - key: plans[].steps[].when
   text: "The kinds of run that include this step: `planned` (a switchover), `failover` (a run with `--failover`) or `drill`. A drill also runs the `planned` steps."
   values: [planned, failover, drill]
-  default_text: all modes
+  default_text: all kinds of run
   example: [failover]
 - key: plans[].steps[].timeout
-  text: The time limit of the step, up to 168h. For a `wait` step, the default limit is extended by the step's `duration`.
+  text: The time limit of the step, up to 168h. If you omit this key in a `wait` step, the limit is the default plus the step's `duration`.
   example: 5m
 - key: plans[].steps[].on_failure
   text: What the plan does if the step fails. An `approve` step cannot use `continue`.
@@ -2216,7 +2216,7 @@
   text: For `check`, `drain`, `hook`, `verify` and `notify` steps, the entry in `endpoints` to use.
   example: shop-pool
 - key: plans[].steps[].action
-  text: The operation that the step performs. A `drain` step requires `begin` to pause clients at the proxy, or `end` to resume them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. For a `hook` step, set `prepare-target` if the step's command prepares the replica on `host` for promotion. The plan can then start even though that replica cannot be promoted yet.
+  text: The operation that the step performs. A `drain` step requires `begin` to pause clients at the proxy, or `end` to resume them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. For a `hook` step, set `prepare-target` if the step's command prepares the replica on `host` for promotion. Without `prepare-target`, Quorate refuses to start the plan while that replica is not ready for promotion.
   values: [begin, end, lower-ttl, restore-ttl, "off", "on", prepare-target]
   example: begin
 - key: plans[].steps[].command
@@ -2277,7 +2277,7 @@
   required: true
   example: [shop]
 - key: rules[].invariant
-  text: A condition that must stay true. A step that would make it false does not start. The conditions `low-lag` and `synchronous` apply to the replica that would take over.
+  text: A condition that must stay true. A plan step that would make the condition false does not start. For example, `has-replica` blocks a step that would power off the last replica. The conditions `low-lag` and `synchronous` apply to the replica that would take over.
   typical: true
   values: [protected, at-site, has-replica, low-lag, synchronous]
   example: has-replica
@@ -2290,7 +2290,7 @@
   text: For the precondition `storage-healthy`, the name of a `gluster` or `ceph` check.
   example: files
 - key: rules[].condition_clusters
-  text: The clusters on which the condition is checked. Set this key if steps on one cluster must depend on the state of other clusters.
+  text: The clusters on which the condition is checked. For example, to switch over `shop` only while `billing` has a replica, list `shop` in `clusters` and `billing` here.
   default_text: "`clusters`"
   example: [billing]
 - key: rules[].at_least
@@ -2321,7 +2321,7 @@
   values: [dry-run, switchover, fence-test, witness-loss, restore, alert, partition, delay]
   example: switchover
 - key: drills[].cluster
-  text: The cluster to test. This key is optional for an `alert` drill and for a drill with `site`. It is not allowed for a `witness-loss` drill.
+  text: The cluster to test. This key is optional for an `alert` drill and for a drill that sets `site`. It is not allowed for a `witness-loss` drill.
   typical: true
   example: shop
 - key: drills[].plan
@@ -2340,7 +2340,7 @@
   example: w3
 - key: drills[].site
   text: For `partition` and `delay`, the site whose database hosts get the network fault. If `cluster` is set too, only that cluster's hosts at the site get the fault.
-  default_text: only the host of the primary of `cluster`
+  default_text: no site (only the primary's host gets the fault)
   example: south
 - key: drills[].duration
   text: For `fence-test` and `witness-loss`, how long the host stays off or the witness stays disconnected. For `partition` and `delay`, how long the network fault lasts, from `10s` to `1h`.
@@ -2366,7 +2366,7 @@
   default_text: for disruptive kinds, `24h` or a quarter of `interval`, whichever is shorter
   example: 2h
 - key: drills[].timeout
-  text: The time limit of the drill, up to 24h. A drill that exceeds the limit is stopped and fails. If you omit this key, the default limit is extended by the drill's `duration`.
+  text: The time limit of the drill, up to 24h. A drill that exceeds the limit is stopped and fails. If you omit this key, the limit is the default plus the drill's `duration`.
   example: 45m
 - key: drills[].scenario
   text: A description of the scenario, for the report.
@@ -2450,7 +2450,7 @@
   example: 48h
 
 - key: change_review
-  text: Whether configuration changes need a ticket or the approval of a second user. Changes to this section are subject to the same review. See [Change review](../guides/change-review.md).
+  text: Whether configuration changes need a ticket or the approval of a second user. These requirements also apply when you change `change_review` itself. See [Change review](../guides/change-review.md).
 - key: change_review.ticket
   text: With `required`, a change must name a ticket (`--ticket`).
   values: [optional, required]
@@ -2458,7 +2458,7 @@
   typical: true
   example: required
 - key: change_review.approval
-  text: With `two-person`, a change takes effect only when a second user approves it. This requires access control.
+  text: With `two-person`, a change takes effect only when a second user approves it. Access control must be turned on, so that Quorate can tell users apart.
   values: [none, two-person]
   default: none
   typical: true
@@ -2468,7 +2468,7 @@
   default: 24h
   example: 72h
 - key: change_review.during_freeze
-  text: With `block`, only emergency changes take effect during a freeze (see `freezes`).
+  text: With `block`, a configuration change during a change freeze (see `freezes`) takes effect only if you apply it with `--emergency`.
   values: [block, allow]
   default_text: "`block` if a ticket or an approval is required, and otherwise `allow`"
   example: block

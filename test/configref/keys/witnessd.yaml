@@ -16,7 +16,7 @@
   required: true
   example: /var/lib/quorate
 - key: join
-  text: Makes a new witness wait until it is added to an existing witness cluster.
+  text: Makes a new witness wait to be added to an existing witness cluster, instead of forming a new cluster.
   example: true
 - key: peers
   text: The name and Raft address (`peer` port) of each initial witness, including this one. The list must be identical on all initial witnesses. This key is required unless `join` is set.
@@ -65,11 +65,11 @@
   default_text: "off"
   example: "10.0.1.11:2379"
 - key: etcd.advertise
-  text: The URL in the etcd member list. Patroni connects to this URL.
+  text: The URL at which Patroni reaches this witness's etcd API. The witness publishes this URL in the etcd member list.
   default_text: derived from `listen`
   example: https://w1.example.org:2379
 - key: etcd.max_connections
-  text: The maximum number of authenticated etcd connections. Each Patroni member uses two connections. Set this key if the witness runs in a container with little memory.
+  text: The maximum number of authenticated etcd connections. Each Patroni member uses two connections. Set this key in a container with a memory limit, because the default is based on the whole machine's memory.
   default_text: derived from the open file limit and the memory
   example: 5000
 - key: etcd.tls
@@ -100,7 +100,7 @@
   default_text: "off"
   example: "10.0.1.11:5403"
 - key: qnetd.tls
-  text: Whether clients must use TLS. With `on`, TLS is optional. With `on` or `off`, a client without a certificate can claim to be a node of any cluster.
+  text: Whether clients must use TLS. The value `on` offers TLS, but also accepts unencrypted connections. Unless the value is `required`, a client without a certificate can claim to be a node of any cluster.
   values: [required, "on", "off"]
   default: required
   example: "on"
@@ -175,7 +175,7 @@
   default_text: "off"
   example: "10.0.1.11:53"
 - key: dns.advertise
-  text: This key is accepted, but has no effect. Set the published addresses in `zones[].ns` in the cluster configuration.
+  text: This key is accepted, but has no effect. To publish the addresses of your name servers, set `zones[].ns` in the cluster configuration.
   example: "10.0.1.11:53"
 - key: dns.rate_limit
   text: The maximum rate of UDP responses, counted per DNS name and client network (/24 for IPv4, /56 for IPv6). TCP clients and clients with a DNS cookie are exempt. The value 0 turns the limit off.
@@ -218,7 +218,7 @@
 - key: dns.transfer.allow
   text: The addresses and networks that can transfer zones.
   typical: true
-  default_text: any address that has a key
+  default_text: any address, if the request is signed with a TSIG key
   example: [10.0.9.0/24]
 - key: dns.transfer.catalog
   text: The name of a catalog zone (RFC 9432) that lists all zones.
@@ -364,7 +364,7 @@
   default: 5m
   example: 1m
 - key: fencing.allow_local
-  text: Lets the witness connect to its own machine, and to loopback, link-local and cloud metadata addresses. Turn it on only for tests, or if a fence device, alert receiver or other service has such an address.
+  text: Lets the witness connect to its own machine, and to loopback, link-local and cloud metadata addresses. By default, the witness refuses to make these connections. Set this key only for tests, or if a fence device, alert receiver or other service has such an address.
   example: true
 
 - key: audit
@@ -414,7 +414,7 @@
   text: The LED that shows the state of the witness. Use a name from `/sys/class/leds`, or `auto`.
   example: auto
 - key: hardware.ignore_vm_generation_id
-  text: Makes the witness ignore the VM generation ID, which it normally uses to detect a restored VM snapshot. Set this key only if the VM has no such ID, or if the hypervisor also changes the ID at normal starts.
+  text: Makes the witness ignore the VM generation ID, which it normally uses to detect a restored VM snapshot. Set this key only if the hypervisor also changes the ID at normal starts, or to silence the warning that the VM has no such ID.
   example: true
 
 - key: log

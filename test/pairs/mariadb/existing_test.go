@@ -86,7 +86,7 @@ func TestExistingTLSIsKept(t *testing.T) {
 func TestGaleraIsDetectedAndNotStarted(t *testing.T) {
 	a, _ := newParallelPair(t, "wsrep_on = ON", "")
 	err := a.Start(t.Context())
-	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "Galera", "not supported", "Nothing was changed"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "Galera", "not supported", "standard replication"))
 	if st := a.mustStatus(); st.Role != driver.RoleStopped {
 		t.Errorf("%+v", st)
 	}

@@ -93,7 +93,7 @@ func TestFirewallOfAnEarlierDataDirectoryIsRemoved(t *testing.T) {
 func TestReplicaClientsCanRead(t *testing.T) {
 	a, b := startReplicatingPair(t, "", "replica_clients: [127.0.0.0/8]")
 	a.execSQL(privilegedAccountsSQL)
-	b.waitConditions(isEligible, warnsAbout("shop.put", "dba@%", "On the primary only"))
+	b.waitConditions(isEligible, warnsAbout("shop.put", "dba@%", "only on the primary"))
 	var rows int
 	must.NoError(t, b.connectOverTCP("web").QueryRow("SELECT COUNT(*) FROM t").Scan(&rows))
 	_, err := b.connectOverTCP("web").Exec("INSERT INTO t VALUES (2)")

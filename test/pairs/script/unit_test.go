@@ -66,7 +66,7 @@ func TestSystemdUnit(t *testing.T) {
 	wait(showStatus, "epoch 2", "10.0.1.100")
 
 	expectOutput(t, host, sh("systemctl kill --signal=STOP witness-agent"), 0, "")
-	wait(showJournal, "did not report a lease renewal in time", "Watchdog timeout")
+	wait(showJournal, "no lease renewal was confirmed in time", "Watchdog timeout")
 	wait(showStatus, "epoch 3", "10.0.1.100")
 
 	expectOutput(t, host,

@@ -238,7 +238,7 @@ func (r *testEnv) testSecondWitnessLoss(t *testing.T) {
 	victim := r.Others(r.waitForAbsentWitness(t, id))[0]
 	victim.Kill()
 	killed := time.Now()
-	r.expectResult(t, id, drill.Aborted, "back online early, because too few")
+	r.expectResult(t, id, drill.Aborted, "had to end early, because too few")
 	t.Log("the result is there after", time.Since(killed))
 	r.ExpectCtl(t, 2, "requires all witnesses to be healthy", "", "drill", "run", "check", "--reason", "now")
 	r.verifyReport(t, "two", "--year")
@@ -248,7 +248,7 @@ func (r *testEnv) testSecondWitnessLoss(t *testing.T) {
 	victim = r.waitForAbsentWitness(t, id)
 	victim.Kill()
 	r.Start(t, victim)
-	r.expectResult(t, id, drill.Aborted, "the witness was restarted")
+	r.expectResult(t, id, drill.Aborted, "that witness was restarted")
 }
 
 // testDrillTimeout lets a fence test exceed its timeout, and kills the Raft leader meanwhile. The

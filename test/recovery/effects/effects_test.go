@@ -72,7 +72,7 @@ func (r *fixture) testReceiverDropsRequests(t *testing.T) {
 	for _, kind := range []string{recovery.StepHook, recovery.StepNotify} {
 		step := "kind: " + kind + ", message: hello, endpoint: "
 		drops.Store(false)
-		r.requireSuccess(t, step+"confirmed", "has confirmed the effect")
+		r.requireSuccess(t, step+"confirmed", "has confirmed that the action took effect")
 		drops.Store(true)
 		r.requireFailure(t, step+"confirmed, timeout: 4s", "404 Not Found")
 		r.requireSuccess(t, step+"plain", "was not checked, because confirm_url is not set")

@@ -110,8 +110,8 @@ func TestDivergedTimelines(t *testing.T) {
 	pg3.startAsStandbyOf(pg2)
 	g.lab.Heal(t, pg1.Host)
 	pg1.startAsStandbyOf(pg2)
-	g.expectCheck("pg1", "standby.eligible", "it diverged", "on its current timeline 1")
-	g.expectCheck("pg3", "standby.eligible", "it diverged", "on its current timeline 2")
+	g.expectCheck("pg1", "standby.eligible", "it diverged", "on timeline 1, with")
+	g.expectCheck("pg3", "standby.eligible", "it diverged", "on timeline 2, with")
 	g.expectVerify("rejoin", "rejoin.verified", "pg1 has not rejoined: it diverged",
 		"pg3 has not rejoined: it diverged")
 
@@ -192,7 +192,7 @@ func TestFailoverSlots(t *testing.T) {
 	pg1.runScript("pg_ctl -w -t 120 stop")
 	g.promoteServer(recovery.StepSwitchover, pg2)
 	pg1.startAsStandbyOf(pg2)
-	g.expectCheck("pg1", "standby.slots", "feed is left over from when this member was primary")
+	g.expectCheck("pg1", "standby.slots", "feed is left over from when that member was primary")
 }
 
 // TestLoginAndPrivileges checks that the driver's database role has no unnecessary privileges, and

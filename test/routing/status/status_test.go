@@ -47,7 +47,7 @@ func TestStatus(t *testing.T) {
 	)
 
 	f.overrideRoute(t, otherMember(p, primary).Host)
-	f.waitCheck(t, exitFailed, "a replica answers instead of the primary "+primary.Name)
+	f.waitCheck(t, exitFailed, "leads to a replica instead of the primary "+primary.Name)
 	f.router.Host.Run(t, "ip", "route", "delete", address, "metric", "1")
 
 	// A witness that cannot test the address must not make it fail.
@@ -148,5 +148,6 @@ func TestPatroni(t *testing.T) {
 
 	f.overrideRoute(t, pg1.Host)
 	f.waitOnlyAlert(t, alert.ServiceAddressFailing,
-		"a replica answers instead of the primary pg2, according to Patroni's REST API", "prefer another route")
+		"leads to a replica instead of the primary pg2. The server was identified by Patroni's REST API",
+		"prefer another route")
 }

@@ -197,7 +197,7 @@ func TestPatroniIsSilent(t *testing.T) {
 	running := startAgent(t, w, a, "token_file: "+token+"\n"+section+wrongEntry)
 	waitAddresses(t, a, true)
 	problems := []string{
-		"cannot query Patroni's REST API", "connection refused", "another program has added it",
+		"role from Patroni's REST API", "connection refused", "another program has added it",
 		"no interface is in the virtual IP's subnet", "Add a `patroni` section",
 	}
 	status := lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {

@@ -51,7 +51,7 @@ func (r *testEnv) testOptIn(t *testing.T) {
 func (r *testEnv) testDelay(t *testing.T) {
 	expectPath(t, r.db2.Host, r.db1.Host.IP(), pathNormal)
 	id := r.startDrill(t, "slow")
-	must.Contain(t, r.waitForStep(t, id, "begin:db1"), "round trip times rose", "db2 (", "a witness (")
+	must.Contain(t, r.waitForStep(t, id, "begin:db1"), "now gets a reply from", "db2 (", "a witness (")
 	expectPath(t, r.db2.Host, r.db1.Host.IP(), pathDelayed)
 	expectPath(t, r.Nodes[0].Host, r.db1.Host.IP(), pathDelayed)
 	expectPath(t, r.Client, r.db1.Host.IP(), pathNormal)

@@ -144,7 +144,7 @@ func (f *fixture) expectEffects(state, serviceStatus string) {
 
 func (f *fixture) expectSwitchoverRefused(state string) {
 	f.t.Helper()
-	f.waitCtl("switchover app --to b --reason test --yes", "storage-ready", "Its state is "+state)
+	f.waitCtl("switchover app --to b --reason test --yes", "storage-ready", "The storage's state is "+state)
 	must.NoError(f.t, f.Get(f.t.Context(), "/v1/clusters/app/role/primary/a", nil))
 }
 

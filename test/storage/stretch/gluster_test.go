@@ -29,7 +29,7 @@ func startGluster(t *testing.T, volume string) gluster {
 	g.runGluster("volume create files " + volume + " force")
 	g.runGluster("volume set files cluster.heal-timeout 10")
 	g.runGluster("volume start files force")
-	g.waitState("unknown", "no agent has sent")
+	g.waitState("unknown", "no agent on the storage hosts")
 	g.startAgents(g.hosts...)
 	g.waitState("healthy", "gfs1 healthy", "gfs2 healthy", "gfs3 healthy")
 	g.retryShell("glusterfs -s localhost --volfile-id files /mnt")
@@ -180,7 +180,7 @@ func TestGlusterLosesCurrentCopy(t *testing.T) {
 		// On a booted host, the agent is a child in the group of this process.
 		must.NoError(t, syscall.Kill(-agent.PID, syscall.SIGSTOP))
 	}
-	g.waitState("unknown", "no agent has sent")
+	g.waitState("unknown", "no agent on the storage hosts")
 	g.waitCtl("service show archive -o json", `"status": "unknown"`)
 
 	t.Log("two hosts fail at once, as they would with the arbiter at a data site")

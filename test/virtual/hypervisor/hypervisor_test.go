@@ -158,7 +158,7 @@ func TestPlacementAndSynchronousFailover(t *testing.T) {
 
 	e.vms[0].Pause()
 	e.cutOffHypervisor(t)
-	e.waitForFailover(t, "Details: sync-replication")
+	e.waitForFailover(t, "Details: it may still be running, but cannot commit")
 	e.waitForOutput(t, "fence history db1", "db1 | unconfirmed (not carried out)")
 	must.Equal(t, isRunning(e.vms[0]), true, "the paused VM can still resume")
 
@@ -206,5 +206,5 @@ func TestGuestWatchdogCountsOnlyIfAccepted(t *testing.T) {
 	e.waitForOutput(t, "status", "failover is blocked", "the watchdog of db1 does not count")
 
 	e.applyConfig(t, "guest_watchdog: assume,", nil)
-	e.waitForFailover(t, "Details: self-fenced")
+	e.waitForFailover(t, "Details: it counts as self-fenced")
 }

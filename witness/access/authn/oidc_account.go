@@ -174,11 +174,11 @@ func newUnknownAccountError(account oidcAccount, s *witness.State) error {
 	text := fmt.Sprintf("%s is not the login of any Quorate user, and none of the account's SSO groups has a "+
 		"role", account)
 	if s.PrincipalByLogin(account.Name) != nil {
-		text = fmt.Sprintf("the login %s is linked to another account at the identity provider", account)
+		text = fmt.Sprintf("Quorate has linked the login %s to an SSO account that is not yours", account)
 	}
 	return errors.New(
-		text + ". To grant access, an admin can add the " +
-			"login " + access.SubjectPrefix + account.Subject + " to a Quorate user",
+		text + ". To grant access, an admin can add your SSO account " +
+			"ID " + access.SubjectPrefix + account.Subject + " to the logins of a Quorate user",
 	)
 }
 

@@ -107,7 +107,7 @@ func (c *Core) losePrimaryRole(now time.Duration, t *term) {
 		// administrator's work late. t.stopped keeps the demotion from killing a service that the
 		// administrator may be starting again.
 		t.stopped = isStopped
-		c.closeTerm(now, "the service was stopped or restarted in maintenance mode")
+		c.closeTerm(now, "the primary was stopped or restarted in maintenance mode")
 	case isStopped:
 		c.failTerm(now, "the service crashed or was stopped")
 	case isSameInstance || status.Instance == "":

@@ -113,6 +113,13 @@ var (
 	ErrNotPromoted = errors.New("the server was not made writable")
 )
 
+// MarkRefused returns an error that has the text of err, and wraps both err and [ErrRefused].
+func MarkRefused(err error) error { return refusedError{err} }
+
+type refusedError struct{ error }
+
+func (e refusedError) Unwrap() []error { return []error{ErrRefused, e.error} }
+
 // Status is the result of one check of a service. Texts quote the service's own error where there
 // is one, and name the next step. They should not contain numbers that change with every check,
 // because every change is written to the Raft log.

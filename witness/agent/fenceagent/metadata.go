@@ -78,7 +78,7 @@ var parameters = []parameter{
 	},
 	{
 		name: "token_file", long: "token-file", placeholder: "file", kind: "string",
-		text: "File with the access token of this cluster's service account. Use it instead of cert_file",
+		text: "File with the access token of this cluster's service account. An alternative to a client certificate",
 		set:  func(o *options, v string) { o.tokenFile = v },
 	},
 	{
@@ -130,8 +130,8 @@ const (
 	longDescription  = `fence_witness asks the Quorate witnesses to power off a node.
 It succeeds when the node is confirmed off.
 The witnesses control the node's fence devices and also act as the quorum device. They refuse requests from
-a partition that has lost the quorum vote. The agent tries every witness. Until its time limit, it waits for
-a Raft leader election and retries after temporary errors, such as a busy device. Repeating a request does
+a partition that has lost the quorum vote. fence_witness tries every witness. After a temporary error, such
+as a busy device or a Raft leader election, it retries until its time limit. Repeating a request does
 not fence the node twice.`
 )
 

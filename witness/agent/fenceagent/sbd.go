@@ -119,7 +119,7 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 		return errors.New("sbd does not watch Pacemaker and corosync. Set SBD_PACEMAKER=yes")
 	case len(processes) > 3 || sbdDisk.MatchString(config):
 		return errors.New("sbd uses a shared disk, so a node that loses quorum might not be reset. The node keeps " +
-			"running while it can access that disk")
+			"running while it can access that disk. Quorate can rely only on diskless SBD")
 	case sbdDebugMode.MatchString(config):
 		return errors.New("sbd runs in debug mode. Remove -Z from SBD_OPTS")
 	}
@@ -206,8 +206,8 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 					"the node could boot and start its resources again. Choose another policy",
 			)
 		case p.Name == "maintenance-mode" && enabled:
-			return errors.New("maintenance-mode is on. If Pacemaker and SBD are stopped in this mode, the resources " +
-				"keep running, and no watchdog can reset the node")
+			return errors.New("maintenance-mode is on. Quorate cannot rely on SBD in this mode, because the " +
+				"resources would keep running without a watchdog if Pacemaker and SBD were stopped")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
 			return errors.New(p.Name + " is off, so Pacemaker does not wait for fencing")
 		}

@@ -116,7 +116,7 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 			p.loseNode1()
 			runOn(t, "n2", nodeWith(t, nil))
 			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1",
-				"The witnesses cannot confirm yet that SBD has reset the node")
+				"The witnesses also cannot confirm yet that SBD has reset the node")
 
 			before := p.mem.State().Index
 			wait := p.startAgent("action=reboot\nplug=n1")

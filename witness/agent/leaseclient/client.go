@@ -95,8 +95,8 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 		return "", err
 	}
 	if body.Epoch != epoch {
-		return "", fmt.Errorf("the primary may have changed since this member was chosen for promotion. "+
-			"The cluster's epoch (a counter of primary changes) is now %d, but was %d", body.Epoch, epoch)
+		return "", fmt.Errorf("this member's promotion is outdated. The cluster's epoch (promotion counter) is now "+
+			"%d, but was %d when the member was chosen", body.Epoch, epoch)
 	}
 	return body.Token, nil
 }

@@ -152,7 +152,7 @@ func findWatchdog(root hw.Root) (string, error) {
 				"Check whether RuntimeWatchdogSec is set in the systemd configuration", name)
 		case strings.TrimSpace(string(nowayout)) == "1":
 			obstacle = fmt.Errorf("/dev/%s has the driver option `nowayout` set, so stopping the agent would reset "+
-				"the host", name)
+				"the host. Load the watchdog driver with nowayout=0", name)
 		default:
 			return "/dev/" + name, nil
 		}

@@ -149,7 +149,8 @@ func planReplicaAccess(p *plan, admitted, connected []string) {
 		"Block all client connections to the replica. Use --replica-clients to allow readers, backups and monitoring.")
 	if len(connected) > 0 {
 		slices.Sort(connected)
-		p.Warnf("These clients of the replica will be disconnected: %s.", strings.Join(slices.Compact(connected), ", "))
+		p.Warnf("These clients of the replica will be disconnected: %s. They cannot reconnect after the adoption "+
+			"unless you allow them with --replica-clients.", strings.Join(slices.Compact(connected), ", "))
 	}
 }
 
@@ -241,7 +242,7 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		}
 		return s.startReplication(ctx)
 	}
-	p.addChange(restart, "Restart the replica to enable %s. The primary keeps running.", strings.Join(reasons, ", "))
+	p.addChange(restart, "Restart the replica to enable %s. The primary keeps running.", strings.Join(reasons, " and "))
 }
 
 // listensOn reports whether a list of bind addresses covers an IP address. Host names are not

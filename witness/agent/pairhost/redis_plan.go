@@ -178,7 +178,7 @@ func (s *redisServer) planSettings(p *plan) error {
 	for _, setting := range settings {
 		shown := setting.value
 		if setting.name == "masterauth" {
-			shown = "the replica's value"
+			shown = "the value that it has on the current replica"
 		}
 		set := func(context.Context) error {
 			_, err := s.do("CONFIG", "SET", setting.name, setting.value)

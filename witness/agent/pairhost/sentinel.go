@@ -103,10 +103,10 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
 		if err != nil {
-			f.Problemf("The Sentinel at %s cannot be queried. The adoption must remove this pair from that Sentinel, "+
-				"which could otherwise start a failover. If the Sentinel is stopped, start it. If it requires a "+
-				"password, use `--sentinel-login default`. If it no longer exists, run SENTINEL RESET %s on the "+
-				"other Sentinels. The error is: %s", found[i].Address, found[i].Name, err)
+			f.Problemf("The Sentinel at %s cannot be queried (%s). It must stop monitoring these servers, or it "+
+				"could start its own failover. If the Sentinel is stopped, start it. If it requires a password, use "+
+				"`--sentinel-login default` to log in as its default user. If it no longer exists, run SENTINEL "+
+				"RESET %s on the other Sentinels.", found[i].Address, err, found[i].Name)
 		}
 		for _, address := range peers {
 			found = addSentinel(found, address, found[i].Name)
@@ -190,9 +190,9 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	p.sentinelNames = slices.Compact(names)
 	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Stop monitoring %s on the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients will no longer find the primary of %s through these Sentinels. They can query the witnesses "+
-		"instead. Before you continue, set `sentinel.listen` on the witnesses, and add the witnesses to each "+
-		"client's list of Sentinels (docs/guides/client-routing.md).", name)
+	p.Warnf("Clients will no longer find the primary of %s through the existing Sentinels. Clients can query the "+
+		"witnesses instead. Before you continue, set `sentinel.listen` on the witnesses, and add the witnesses to "+
+		"each client's list of Sentinels (docs/guides/client-routing.md).", name)
 	return nil
 }
 

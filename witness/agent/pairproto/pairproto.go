@@ -184,9 +184,8 @@ func FindPrimary(servers [2]*Server) (int, error) {
 	case a.IsPrimary() && b.IsPrimary():
 		return 0, fmt.Errorf("neither %s nor %s is a replica. Set up replication first", a.Name, b.Name)
 	case !a.IsPrimary() && !b.IsPrimary():
-		return 0, fmt.Errorf("both servers are replicas. %s replicates from %s, and %s from %s. Multi-primary and "+
-			"chained replication are not supported. Remove the replication source from the server that should be the "+
-			"primary",
+		return 0, fmt.Errorf("both servers are replicas. %s replicates from %s, and %s from %s. Circular and chained "+
+			"replication are not supported. Remove the replication source from the server that should be the primary",
 			a.Name, a.Source.Host, b.Name, b.Source.Host)
 	}
 	index := slices.IndexFunc(servers[:], (*Server).IsPrimary)

@@ -129,8 +129,9 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	if m.watchdog.Timeout == 0 {
 		return nil, errors.Join(
-			fmt.Errorf("watchdog: %s does not report its timeout, so self-fencing cannot rely on it. "+
-				"Use another device, or remove the setting", c.Watchdog), m.close(),
+			fmt.Errorf("watchdog: %s does not report its timeout, so self-fencing cannot rely on it. Set `watchdog` "+
+				"in agent.yaml to another device. If you remove the setting instead, the agent cannot reset a hung "+
+				"host", c.Watchdog), m.close(),
 		)
 	}
 	// The guarantee is twice the timeout. The process may be delayed for almost one timeout between

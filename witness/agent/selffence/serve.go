@@ -242,8 +242,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	}
 	switch {
 	case request.Term != term.Term:
-		w.sendReply(request.ID, "the self-fencing process rejected the agent's request. Either the request is "+
-			"outdated, or the process is still stopping the service after this member's last period as primary")
+		w.sendReply(request.ID, "this promotion overlaps with another one. Either the service is still being stopped "+
+			"after an earlier promotion, or a newer promotion has started")
 		return
 	case request.Disarm:
 		term.ended = true
@@ -257,8 +257,7 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		// even if the term has ended.
 		term.group = 0
 	case term.ended || term.mayWrite && now >= term.Deadline:
-		w.sendReply(request.ID, "the service is not allowed to accept writes. "+
-			"Either its lease was not renewed in time, or the service was demoted")
+		w.sendReply(request.ID, "the lease was not renewed in time, or the member has already started to step down")
 		return
 	case request.Group != nil:
 		term.group = *request.Group
@@ -289,7 +288,7 @@ func (w *deadlineMonitor) startStop(term *termState, now time.Duration) {
 	}
 	term.ended = true
 	term.stopping = true
-	reason := "the agent did not report a lease renewal in time"
+	reason := "no lease renewal was confirmed in time"
 	if now < term.Deadline {
 		reason = "the agent has exited"
 	}

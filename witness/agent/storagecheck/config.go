@@ -43,7 +43,7 @@ func Validate(all []Config) error {
 			errs = append(errs, fmt.Errorf("storage check %s: %s", cmp.Or(c.Name, fmt.Sprint(i+1)), text))
 		}
 		if !textutil.IsValidName(c.Name) {
-			add("name: must be the name of a check in the Quorate configuration")
+			add("`name` is missing or invalid. Use the name of a check that is configured on the witnesses")
 		} else if seen[c.Name] {
 			add("name: an earlier entry in `storage_checks` has the same name")
 		}

@@ -100,7 +100,7 @@ func (g *Gluster) fillReport(ctx context.Context, run runFunc, r *api.StorageRep
 	out, err := g.queryVolume(ctx, run, "heal", "info", "summary")
 	if err != nil && out.Errno == int(syscall.EIO) {
 		// On an isolated host, GlusterFS 10.3 reports that it cannot fetch the volfile.
-		r.State, r.Text = api.StorageNoQuorum, "the volume cannot be opened from this host"
+		r.State, r.Text = api.StorageNoQuorum, "the agent cannot open the volume from its host"
 		return nil
 	} else if err != nil {
 		return err
@@ -127,11 +127,11 @@ func (g *Gluster) readLayout(ctx context.Context, run runFunc, layout *api.Stora
 		}
 		if strings.Contains(text, "Thin-arbiter-path:") {
 			layout.ID = volume.ID
-			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. "+
-				"If the only running brick is outdated, creating a file returns an error but can still leave the "+
-				"file on that brick.",
+			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. If the only "+
+				"running brick is outdated, creating a file returns an error but can still leave the file on that "+
+				"brick. Each brick then has changes that the other lacks.",
 				"Move the data to a volume with `replica 3 arbiter 1`.")
-			return volume, errors.New("the volume cannot be checked, because it has a thin arbiter")
+			return volume, errors.New("the health of a volume with a thin arbiter cannot be checked")
 		}
 	}
 	options := volume.effectiveOptions()

@@ -76,8 +76,8 @@ func (b *Barman) Report(ctx context.Context, now time.Time) (report api.BackupRe
 		}
 	}
 	if report.Label == "" {
-		return report, fmt.Errorf("no backup can be restored. "+
-			"The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`",
+		return report, fmt.Errorf("no backup can be restored. The Barman server %s has %s, and none has the status "+
+			"DONE. To find the cause, run `barman check %[1]s` on the Barman host",
 			b.Server, textutil.FormatCount(len(backups), "backup"))
 	}
 	return report, nil

@@ -103,7 +103,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 				"checks the effect of a command, and must have the same name as that command", name))
 		}
 		if argv := c.Confirm[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
-			errs = append(errs, "confirm: "+name+" requires the absolute path of a program, followed by its arguments")
+			errs = append(errs,
+				"the entry "+name+" under `confirm` requires the absolute path of a program, followed by its arguments")
 		}
 	}
 	if c.Pacemaker != nil {

@@ -75,7 +75,7 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 		a.announceProblem = Problem{}
 		if err := announceAddress(a.ip, link); err != nil {
 			a.announceProblem = newProblem("clients may not find the virtual IP, because the agent cannot announce "+
-				"it. Check that the network interface is up", err)
+				"it. Announcing requires an Ethernet interface that is up", err)
 		}
 	}
 	return step.WakeAt, cmp.Or(problem, a.announceProblem)

@@ -127,9 +127,9 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 		s.seesLeaderKey = seesLeaderKey
 		if err != nil {
 			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
-			s.patroniProblem = newProblem("the agent cannot query Patroni's REST API. "+
-				"The agent needs this API to keep the virtual IP during a witness outage. "+
-				"Check that Patroni is running, and check `patroni` in agent.yaml", err)
+			s.patroniProblem = newProblem("the agent cannot get this member's role from Patroni's REST API. The "+
+				"agent needs the role to keep the virtual IP during a witness outage. Check that agent.yaml has the "+
+				"URL and member name of a running Patroni", err)
 			return
 		}
 		s.patroniProblem = Problem{}
@@ -228,8 +228,9 @@ func (t patroniTimeouts) findProblem() Problem {
 	if ttl >= least {
 		return Problem{}
 	}
-	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. "+
-		"To prevent that, raise Patroni's `ttl` from %g to at least %g", ttl, least)}
+	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. To "+
+		"let the address expire on that host before a failover, raise Patroni's `ttl` from %g to at least "+
+		"%g", ttl, least)}
 }
 
 // watchWitness follows the cluster on one witness with long polls, until a request fails.

@@ -73,7 +73,7 @@ func (b *clusterBody) findMember(name string) *memberSpec {
 // findMismatch returns a problem if an entry of virtual_ips, which implies the given kind of
 // cluster, does not match the configuration of the witnesses.
 func (b *clusterBody) findMismatch(config Config, kind string) Problem {
-	const impact = "the virtual IP cannot follow the primary. Cluster "
+	const impact = "the virtual IP cannot follow the primary, because agent.yaml does not match the cluster. Cluster "
 	if b.Cluster.Kind != kind {
 		fix := "Add the cluster to `leases` in agent.yaml"
 		switch b.Cluster.Kind {
@@ -82,7 +82,7 @@ func (b *clusterBody) findMismatch(config Config, kind string) Problem {
 		case "corosync":
 			fix = "Remove the `patroni` section from the cluster's entry under `virtual_ips` in agent.yaml"
 		}
-		return Problem{Message: impact + config.Cluster + " is a " + b.Cluster.Kind + " cluster. " + fix}
+		return Problem{Message: impact + config.Cluster + " has `kind: " + b.Cluster.Kind + "`. " + fix}
 	}
 	if len(b.Cluster.Policy.Members) > 0 && b.findMember(config.Member) == nil {
 		return Problem{Message: impact + config.Cluster + " has no member " + config.Member +

@@ -55,17 +55,17 @@ type LeaseTiming struct{ TTL, RenewInterval time.Duration }
 // TTLCandidate describes how a lease TTL would have performed with the observed renewal delays.
 type TTLCandidate struct {
 	TTL           float64 `json:"ttl" doc:"lease TTL in seconds"`
-	RenewInterval float64 `json:"pause" doc:"lease renewal interval to use with this TTL, in seconds (loop_wait in Patroni)"`
+	RenewInterval float64 `json:"pause" doc:"lease renewal interval to use with the TTL in 'ttl', in seconds (loop_wait in Patroni)"`
 	IsCurrent     bool    `json:"present,omitempty"`
 	Failovers     int     `json:"failovers" doc:"number of unnecessary failovers that this TTL would have caused. Such a failover happens when a working primary renews its lease too late"`
-	IsLowerBound  bool    `json:"more,omitempty" doc:"true if the real number of failovers may be higher, because only a limited history is kept"`
+	IsLowerBound  bool    `json:"more,omitempty" doc:"true if the count in 'failovers' may be too low, because only a limited history is kept"`
 }
 
 // TTLAnalysis evaluates possible lease TTLs for one cluster against its observed renewal delays.
 type TTLAnalysis struct {
 	Cluster      string         `json:"cluster"`
 	Observed     float64        `json:"observed" doc:"total time for which lease renewals were monitored during the last 90 days, in seconds"`
-	LongestDelay float64        `json:"latest" doc:"longest delay of a lease renewal, in seconds"`
+	LongestDelay float64        `json:"latest" doc:"number of seconds by which the most delayed lease renewal was late, during the monitored time"`
 	Candidates   []TTLCandidate `json:"candidates" doc:"evaluated TTL values, shortest first"`
 }
 

@@ -43,7 +43,7 @@ const (
 var Metrics = [...]Metric{
 	MetricRoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, codesPerDoubling},
 	MetricConnect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, codesPerDoubling},
-	MetricCheck:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, codesPerDoubling},
+	MetricCheck:     {"check", "seconds", "the duration of the check", 1000, 1e-5, 0.1, codesPerDoubling},
 	MetricLag:       {"lag", "bytes", "the replication lag of cluster", 10_000, 1, 256 << 10, codesPerDoubling},
 	MetricRenewal: {
 		"renewal", "seconds", "the lease renewal interval of cluster", 10_000, 1e-5, 1, codesPerDoubling / 2,
@@ -243,7 +243,7 @@ type SeriesSummary struct {
 	Median    float64   `json:"median" doc:"usual value (median) at the current hour of the week; if that hour has no data, the median of all hours"`
 	Threshold float64   `json:"limit" doc:"threshold above which a measured value counts as abnormal at the current hour of the week; 0 if there is not enough data"`
 	Abnormal  bool      `json:"abnormal,omitempty"`
-	Week      []float64 `json:"week,omitempty" doc:"usual value (median) for each hour of the week, starting on Monday at 00:00 UTC"`
+	Week      []float64 `json:"week,omitempty" doc:"median of the measured values for each hour of the week, starting on Monday at 00:00 UTC"`
 }
 
 // Summarize describes the series as of the given time. The caller must set Name and Cluster.

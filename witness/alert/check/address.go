@@ -57,7 +57,8 @@ func (c *Checker) CheckAddress(
 		return newAddressResult(api.AddressUnknown, err, "the witness has no route to %s", address)
 	case source == address:
 		return newAddressResult(api.AddressUnknown, nil,
-			"the check was skipped, because the address %s is assigned to the witness's own host", address)
+			"the check was skipped, because the address %s is assigned to the witness's own host. A local connection "+
+				"would not test the route that clients use", address)
 	}
 	ownAddress, err := p.findOwnAddress(ctx)
 	if err != nil {
@@ -118,7 +119,7 @@ func (p *addressProbe) findSourceAddress(ctx context.Context) (netip.Addr, error
 // findOwnAddress returns the first address of the primary's host at which the service accepts a
 // connection.
 func (p *addressProbe) findOwnAddress(ctx context.Context) (string, error) {
-	err := errors.New("the host has no address")
+	err := errors.New("the primary's host has no address in the Quorate configuration")
 	for _, address := range p.state.HostAddresses(p.primary.Host) {
 		if err = p.tryConnect(ctx, address); err == nil {
 			return address, nil
@@ -156,8 +157,9 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 			continue
 		}
 		if !expected.IsPrimary && !p.state.IsStandbyCluster(p.cluster) {
-			return newAddressResult(api.AddressUnknown, nil, "the check was skipped, because the expected primary %s "+
-				"reports that it is not the primary", p.primary.Name)
+			return newAddressResult(api.AddressUnknown, nil, "the check was skipped, because %s reports that it is "+
+				"not the primary. The witnesses still list it as the primary, so a failover may be in "+
+				"progress", p.primary.Name)
 		}
 		found, err := method.identifyAt(ctx, p.address.String())
 		if err != nil {
@@ -170,9 +172,10 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 		}
 		server := "a replica"
 		if found.IsPrimary {
-			server = "another server that acts as a primary"
+			server = "a different primary"
 		}
-		result := newAddressResult(api.AddressFailed, nil, "%s answers instead of the primary %s, according to %s",
+		result := newAddressResult(api.AddressFailed, nil, "the address leads to %s instead of the primary %s. The "+
+			"server was identified by %s",
 			server, p.primary.Name, method.name)
 		result.Failure = api.FailureWrongServer
 		return result
@@ -186,8 +189,9 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 	fix := "Add the database's credentials to an entry under `endpoints` or to a health check. " +
 		"The witness needs them to identify the server"
 	if p.cluster.Traits().PatroniAPI {
-		fix = "To let the witness identify the server, make Patroni's REST API listen on this address. " +
-			"Alternatively, add PostgreSQL credentials to an entry under `endpoints` or to a health check"
+		fix = "To let the witness identify the server, make sure that Patroni's REST API listens on this address " +
+			"and reports that PostgreSQL is running. Alternatively, add PostgreSQL credentials to an entry under " +
+			"`endpoints` or to a health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,
 		"port %s accepts connections, but the server could not be identified. %s", p.port, fix)

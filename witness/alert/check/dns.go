@@ -67,8 +67,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 			want = c.Resolver.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("the DNS check has no expected address for %s. Correct the name, or set `expect` to "+
-				"the addresses that it should resolve to",
+			return fmt.Errorf("the DNS check has no expected address for %s. Set `expect` to the addresses that the "+
+				"name should resolve to, or use a name that the witnesses serve",
 				strings.TrimSuffix(name, "."))
 		}
 		if len(resolvers) == 0 {

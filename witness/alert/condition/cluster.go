@@ -152,7 +152,7 @@ func serviceConditions(v witness.View, c *cluster.Cluster, h *health.Health) (ou
 	// Keep reporting a completed failover for a while, so that even a fast one raises an alert. The
 	// statuses Failover and Down already have a condition.
 	if justFailedOver && h.Status.Rank() < health.Failover.Rank() {
-		condition := alert.NewCondition(alert.Failover, c.Name, "%s has replaced %s as primary",
+		condition := alert.NewCondition(alert.Failover, c.Name, "%s has replaced %s as primary in a failover",
 			transition.To, transition.From)
 		condition.Host = c.PrimaryHost
 		condition.IfIgnored = transition.To + " remains the primary"

@@ -22,12 +22,12 @@ func identityConditions(v witness.View, c *cluster.Cluster) (out []alert.Conditi
 			out = append(out, conflict)
 		}
 		if known.SharedCredential {
-			weaknesses = append(weaknesses, m.Name+" uses a credential that is also valid for other members")
+			weaknesses = append(weaknesses, m.Name+" (its credential is also valid for other members)")
 		}
 		address := known.Address
 		if address != "" && !v.State.SourceOf(m.Host, address).IsConfigured() {
 			weaknesses = append(weaknesses, fmt.Sprintf(
-				"%s connects from %s, which is not a configured address of host %s", m.Name, address, m.Host,
+				"%s (connects from %s, which is not a configured address of host %s)", m.Name, address, m.Host,
 			))
 		}
 	}
@@ -35,8 +35,8 @@ func identityConditions(v witness.View, c *cluster.Cluster) (out []alert.Conditi
 	// the primary, until that primary is known to have stopped.
 	if len(weaknesses) > 0 && c.ProtectsLeaderKey() {
 		out = append(out, alert.NewCondition(alert.WeakIdentity, c.Name,
-			"the witnesses could mistake one member of cluster %s for "+
-				"another: %s", c.Name, textutil.JoinFirst(weaknesses, 4)))
+			"the witnesses could mistake one member of cluster %s for another. This affects "+
+				"%s", c.Name, textutil.JoinFirst(weaknesses, 4)))
 	}
 	return out
 }

@@ -189,8 +189,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 			c.Text += " used by " + u.Owner + ". When the quota is full, only that client's requests are rejected"
 			c.NextSteps = []api.Remedy{
 				{
-					Text: "stop the client that is filling its quota. " +
-						"To see which cluster the client belongs to, run:",
+					Text: "find out why the client is filling its quota. To see which cluster the client belongs to, " +
+						"run:",
 					Command: "witnessctl access list",
 				},
 			}
@@ -214,8 +214,9 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s connection slots. "+
-				"Configured hosts and known clients are not affected, because they have a separate limit",
+			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s connection slots. At "+
+				"the limit, new clients may be unable to connect. Configured hosts and known clients are not "+
+				"affected, because they have a separate limit",
 				u.Port, amount)
 			c.NextSteps = []api.Remedy{
 				{
@@ -249,8 +250,8 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 			c.Text += " used by all clients together"
 			c.NextSteps = []api.Remedy{
 				{
-					Text: "give each cluster its own service account, so that it has a separate quota. " +
-						"See docs/reference/limits.md. To list the existing accounts, run:",
+					Text: "give each cluster its own service account, so that one cluster cannot use up the shared " +
+						"quota. See docs/reference/limits.md. To list the existing accounts, run:",
 					Command: "witnessctl access list",
 				},
 			}

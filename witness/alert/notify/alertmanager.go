@@ -54,7 +54,7 @@ func openAlertmanagers(o *receiverBuilder) (out []target) {
 	}
 	urls := splitList(addresses)
 	if len(urls) == 0 || len(urls) > maxInstances {
-		o.Add("url: this setting must list every Alertmanager instance (at most %d), separated by commas. Example: "+
+		o.Add("url: must list 1 to %d URLs, one for each Alertmanager instance, separated by commas. Example: "+
 			"http://am1:9093, http://am2:9093",
 			maxInstances)
 	}

@@ -206,8 +206,8 @@ func (c *Notifier) HandleRPC(ctx context.Context, _ string, request []byte) ([]b
 	var o deliveryRequest
 	if err := json.Unmarshal(request, &o); err != nil {
 		return nil, entry.Errorf(entry.CodeInvalid,
-			"witness %s cannot send the notification. It cannot parse the request from another witness. "+
-				"Check that all witnesses run the same Quorate version", c.Node.Name())
+			"witness %s cannot parse the notification that another witness asked it to send. Check that all "+
+				"witnesses run the same Quorate version", c.Node.Name())
 	}
 	if !c.confirmQuorum(ctx) && !o.Test {
 		return nil, entry.ErrNoQuorum

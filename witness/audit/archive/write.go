@@ -216,7 +216,8 @@ func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 			break
 		}
 		if err := os.Remove(a.segmentPath(old.firstSeq)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return upTo, fmt.Errorf("cannot delete an old file of the audit archive: %w", err)
+			return upTo, fmt.Errorf("cannot delete an old file to keep the archive within its size and age "+
+				"limits: %w", err)
 		}
 		total -= old.size
 		a.files = a.files[1:]

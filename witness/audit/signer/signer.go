@@ -119,7 +119,7 @@ func (n *Signer) Run(ctx context.Context) error {
 		wait := pollInterval
 		if err != nil { // Retry on a timer, because a change of the Raft leader does not change the state.
 			if ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
-				n.opts.Log.Warn("cannot sign the latest events in the audit log. This will be retried", "err", err)
+				n.opts.Log.Warn("cannot sign the latest events in the audit log", "err", err)
 			}
 			changed = nil
 			wait = time.Second

@@ -38,8 +38,7 @@ func (w *worker) run(ctx context.Context) {
 			w.failingSince = time.Now()
 			pause = w.timing.retry
 			w.Log.Warn(
-				"cannot send events to an audit collector. "+
-					"The witness will keep retrying unless the collector is removed",
+				"cannot send events to an audit collector",
 				"collector", w.spec.Name, "err", err,
 			)
 		}
@@ -79,7 +78,7 @@ func (w *worker) recordProgress(ctx context.Context, progress audit.RecordForwar
 	_, err := w.Node.Propose(ctx, progress)
 	if err != nil && ctx.Err() == nil {
 		w.Log.Info("cannot record which events were sent to an audit collector. "+
-			"The collector may receive some events twice",
+			"If delivery continues, some events may be sent twice",
 			"collector", w.spec.Name, "err", err)
 	}
 	return err == nil
@@ -141,7 +140,8 @@ func (w *worker) runSession(ctx context.Context) (progressed bool, err error) {
 			}
 			if !w.recordProgress(ctx, next) {
 				return progressed, errors.New(
-					"sending is paused, because the witnesses could not record which events were already delivered. " +
+					"the witnesses could not record which events were already delivered. " +
+						"Sending resumes automatically when they can. " +
 						"Check that the witnesses have quorum",
 				)
 			}

@@ -207,7 +207,8 @@ func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member
 // never expire: a failover needs an operator's confirmation. It returns "" for other clusters.
 func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
 	if k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm) {
-		return "a failed node would keep the quorum device's vote until an operator confirms that it is off"
+		return "the quorum device could not vote for the surviving nodes until an operator confirms that the " +
+			"failed node is off"
 	}
 	return ""
 }

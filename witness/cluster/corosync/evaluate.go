@@ -95,7 +95,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 		explainWithdrawal(eval)
 	default:
 		eval.AddFinding("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", quorum.RoundIndex),
-			"the nodes that lost the quorum device's vote have all stopped using it")
+			"the quorum device is not waiting for any node to give up the vote")
 		text := fmt.Sprintf("the quorum device votes for %[1]s in cluster %[2]s (epoch %[3]d)",
 			c.Primary, c.Name, c.Epoch)
 		if c.Primary == "" {
@@ -157,8 +157,8 @@ func addConnectionFinding(eval *cluster.Evaluator) {
 // concludes the verdict with the last of these reasons.
 func explainWithdrawal(eval *cluster.Evaluator) {
 	c, quorum := eval.Cluster, QuorumOf(eval.Cluster)
-	summary := fmt.Sprintf("the quorum device is withdrawing its vote in cluster %s. "+
-		"No partition is selected to receive the vote", c.Name)
+	summary := fmt.Sprintf("the quorum device is withdrawing its vote from all nodes of cluster %s. "+
+		"No partition currently qualifies for the vote", c.Name)
 	if len(quorum.Selected) > 0 {
 		summary = fmt.Sprintf("the quorum device is waiting to move its vote in cluster %s to %s",
 			c.Name, nodeNames(c.Spec, quorum.Selected))
@@ -174,17 +174,20 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 				"%s may still be using the vote. The nodes do not agree on the cluster membership yet", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is disconnected and may still be using the quorum device's vote. No partition "+
-				"gets the vote until %[1]s reconnects or is confirmed off",
+			why = fmt.Sprintf("%[1]s has lost its connection to the witnesses, and may still be using the vote. "+
+				"No partition gets the vote until %[1]s reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected, but keeps the quorum device's vote until it is confirmed off. "+
-				"This is required by the algorithm `%s` with `wait_for_all`. Run `witnessctl fence off %s`. Or, if "+
-				"corosync.conf has `wait_for_all: 0`, set `wait_for_all: no` in Quorate to match",
+				"With the algorithm `%s` and corosync's `wait_for_all`, the vote never expires. "+
+				"To power off the node's host, run `witnessctl fence off %s`. "+
+				"Quorate assumes that `wait_for_all` is on. If corosync.conf has `wait_for_all: 0`, "+
+				"set `wait_for_all: no` in Quorate instead",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
-			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected (%s)", name,
+			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected from the witnesses "+
+				"(%s)", name,
 				node.SessionEnd.ACKLifetime().Round(100*time.Millisecond), describeEndCause(node.SessionEnd.Cause))
 		}
 		eval.AddFinding(rule, health.Wait, fmt.Sprintf("run=%d node=%d", quorum.RoundIndex, node.ID), why)
@@ -205,7 +208,7 @@ func evaluateProactiveFencing(eval *cluster.Evaluator) {
 	switch policy {
 	case cluster.FencingOff:
 		eval.AddFinding("fence.policy", health.No, "fencing=off",
-			"the witnesses never power off a node of cluster "+c.Name)
+			"the witnesses never power off a node of cluster "+c.Name+", because it has `fencing: off`")
 		return
 	case cluster.FencingOnRequest:
 		eval.AddFinding("fence.policy", health.No, "fencing=on-request",
@@ -220,7 +223,7 @@ func evaluateProactiveFencing(eval *cluster.Evaluator) {
 	if eligible == 0 && len(failing) > 0 && len(nodesToFence(c)) > 0 {
 		eval.AddFinding("candidate.exists", health.No, "",
 			"the qdevice heuristics fail on "+nodeNames(c.Spec, failing)+
-				". No node would be able to take over, so no node is fenced automatically")
+				", and no other node is available to take over. Therefore, no node is fenced automatically")
 		return
 	}
 	for _, n := range nodesToFence(c) {
@@ -261,8 +264,9 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
-		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. Node %[1]s is "+
-			"disconnected, but may still be using the quorum device's vote. Once the host is off, the vote goes to "+
+		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. "+
+			"Node %[1]s is disconnected from the witnesses, but may still count the quorum device's last vote. "+
+			"Once the host is off, the vote goes to "+
 			"%[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
@@ -363,7 +367,7 @@ func (k Kind) CheckFence(
 	state *cluster.Registry, c *cluster.Cluster, _ *cluster.Decision, item *cluster.PlannedAction,
 ) *entry.Error {
 	if item.RevokeLease {
-		return entry.Unsafef("%s is a corosync cluster and has no lease to revoke", c.Name)
+		return entry.Unsafef("internal error: corosync cluster %s has no lease to revoke. Report this as a bug", c.Name)
 	}
 	old := state.Action(item.Replaces)
 	replacesPending := old != nil && old.Outcome == cluster.OutcomePending
@@ -431,11 +435,11 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 	switch {
 	case isProtected && hasVote:
 		text = fmt.Sprintf("powering off %[1]s could cause an outage of cluster %[3]s. "+
-			"That node is in the partition (%[2]s) that has the quorum device's vote",
+			"That node is one of the active nodes (%[2]s) and may be running resources",
 			member, c.Primary, c.Name)
 	case isProtected:
 		text = fmt.Sprintf("powering off %[1]s could leave cluster %[2]s without quorum. "+
-			"That node is about to receive the quorum device's vote",
+			"The quorum device is moving its vote to that node",
 			member, c.Name)
 	}
 	return !isProtected, health.Finding{Rule: "fence.primary", Verdict: health.VerdictOf(!isProtected), Text: text}
@@ -452,5 +456,5 @@ func (Kind) HasVote(s *cluster.Registry, c *cluster.Cluster, host string) (bool,
 	case c.Primary == "":
 		return false, "no partition has the quorum device's vote"
 	}
-	return false, fmt.Sprintf("the quorum device votes for %s (epoch %d)", c.Primary, c.Epoch)
+	return false, fmt.Sprintf("the quorum device votes for %s, and not for a node on that host", c.Primary)
 }

@@ -151,8 +151,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("%[2]s might still have quorum, so SBD might not reset it. The other partition (%[1]s) "+
-			"has not reported that it has quorum",
+		return 0, fmt.Errorf("the partition of %[1]s has not reported that it has quorum. "+
+			"Therefore, %[2]s might still have quorum, and SBD might not reset it",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
@@ -201,7 +201,7 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 			eval.AddFinding(ruleSelfFenced, health.No, "", err.Error())
 		case left > 0:
 			eval.AddFinding(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
-				member.Name+" has lost quorum, and the witnesses are waiting for SBD to reset it")
+				member.Name+" has lost corosync quorum, and the witnesses are waiting for SBD to reset it")
 		default:
 			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so the witnesses conclude "+
 				"that SBD has reset it (no power-off was confirmed)",
@@ -222,8 +222,8 @@ func evaluateSelfFencing(eval *cluster.Evaluator) {
 func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	n := QuorumOf(c).Node(c.Spec.Member(member).NodeID)
 	if n == nil || !QuorumOf(c).awaitsSelfFencing(n) {
-		return entry.Unsafef("%s may still be running. The witnesses cannot confirm that the node left cluster %s "+
-			"while its watchdog (SBD) was armed",
+		return entry.Unsafef("%s may still be running. The witnesses have no evidence that SBD has reset this "+
+			"node of cluster %s",
 			member, c.Name)
 	}
 	left, err := selfFencingLeft(s, c, n, s.Now)

@@ -48,7 +48,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return unconfiguredHealth(c, unconfigured)
 	case !toleratesNodeLoss(c):
 		return health.New(c.Name, health.CauseNoVote, "",
-			"cluster %[2]s would lose quorum if one more node failed. Current state: the quorum device votes for %[1]s",
+			"cluster %[2]s would lose quorum if one more node failed. The active partition consists of %[1]s",
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
@@ -56,7 +56,8 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name, nodeNames(c.Spec, failing))
 		h.NextSteps = []api.Remedy{{
-			Text: "if the node is in standby, in maintenance mode or banned in Pacemaker, undo that. " +
+			Text: "if a node with failing heuristics is in standby, in maintenance mode or banned in Pacemaker, " +
+				"undo that. " +
 				"To see the heuristics commands, run:",
 			Host: NodeHost(c.Spec, failing[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
 		}}
@@ -68,10 +69,11 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, c.Name)
 		h.NextSteps = []api.Remedy{
 			{Text: "to make failover automatic, choose one of three options. " +
-				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices"},
+				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices. " +
+				"The witnesses then fence a failed node themselves"},
 			{Text: "option 2: set `algorithm: ffsplit` for the quorum device in corosync.conf"},
-			{Text: "option 3: in Quorate, set `wait_for_all: no`. " +
-				"Do this only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`"},
+			{Text: "option 3: in Quorate, set `wait_for_all: no`, so that the witnesses let a failed node's vote " +
+				"expire. Do this only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`"},
 		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
@@ -158,7 +160,7 @@ func CheckVoting(c *cluster.Cluster) error {
 	case len(disconnected) > 0:
 		return fmt.Errorf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
-		return errors.New("no partition has won the vote")
+		return errors.New("all nodes are connected, but none of them has been given the vote")
 	}
 	return nil
 }
@@ -219,7 +221,8 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		case builder.AddStepsIfHostOff(spec) || node != nil && node.Session != nil:
 		case node != nil && QuorumOf(builder.Cluster).blocksVoteUntilFenced(node):
 			builder.AddIneligible(spec, "is disconnected but keeps the quorum device's vote")
-			builder.AddStep("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
+			builder.AddStep("power off the host, so that the vote can move to the other nodes:", "",
+				"witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
 			if !builder.State.IsFencingTested(spec.Host) {
 				builder.AddStep(fmt.Sprintf(
 					"the fence device of %s is untested, so verify yourself that the host is off, and then confirm it:",
@@ -229,8 +232,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
 			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. If the node kept running "+
-				"although it was reported as fenced, a virtual IP or a database may now be active on two nodes. In "+
+			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. "+
+				"Otherwise, check whether Pacemaker considers the node fenced. "+
+				"If so, a virtual IP or a database may now be active on two nodes. In "+
 				"that case, stop the node's resources or power off its host:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:

@@ -142,7 +142,8 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	c, node := NodeOn(tx.State, cmd.Host)
 	if node == nil {
 		tx.Err = entry.Errorf(entry.CodeNotFound,
-			"cannot record the SBD status. %q is not a corosync node that uses the quorum device", cmd.Host)
+			"cannot record the SBD status. %q is not a corosync node that uses the quorum device. "+
+				"Check the host name, and that corosync-qdevice runs on that host", cmd.Host)
 		return
 	}
 	c = copyCluster(tx, c.Name)
@@ -201,7 +202,7 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 			"operation of fence_witness on that node, and that the node is not in maintenance mode",
 			name, textutil.FormatAge(SBDReportLifetime))
 	case ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm):
-		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+
+		return fmt.Errorf("SBD would not reset %s in a network partition, because the node would not lose quorum. "+
 			"With the algorithm `%s`, a disconnected node keeps the quorum device's vote",
 			name, QuorumOf(c).Algorithm)
 	}
@@ -239,7 +240,7 @@ func (Kind) Evidence(state *cluster.Registry, c *cluster.Cluster) []cluster.Evid
 		Reason:    "SBD is armed on " + c.Primary,
 	}
 	if !status.Available {
-		status.Reason = "no partition has the quorum device's vote"
+		status.Reason = "the witnesses cannot rely on SBD while no partition has the quorum device's vote"
 	}
 	for _, id := range quorum.Partition {
 		err := checkSBDArmed(state, c, id, state.Now)

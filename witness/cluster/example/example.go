@@ -67,7 +67,9 @@ func (k Kind) Evaluate(eval *cluster.Evaluator) {
 // EvaluateSwitchover refuses every switchover, because a primary of this kind releases its key
 // itself.
 func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluster) {
-	eval.Decide("switchover.kind", "stop the primary of "+c.Name+", and another member takes over").Refuse = true
+	eval.Decide("switchover.kind",
+		"cluster "+c.Name+" does not support switchovers. To let another member take over, "+
+			"stop the primary").Refuse = true
 }
 
 // Health assesses the cluster only by the state of the primary's lease.

@@ -171,7 +171,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 		f.Loss = new(0.0)
 		f.lossText = "none"
 		f.addFinding("forecast.loss", "",
-			"only a replica that has every synchronously replicated write can be promoted")
+			"no data loss is expected, because the promoted replica must have every synchronously replicated write")
 		return "No synchronously replicated write would be lost. "
 	}
 	var timed []time.Duration

@@ -43,7 +43,7 @@ type Forecast struct {
 	Loss              *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
 	Lag               *int64   `json:"lag,omitempty" doc:"the expected data loss. The unit is bytes of WAL for PostgreSQL, bytes for Redis and transactions for MariaDB"`
 
-	Findings  []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
+	Findings  []api.Finding `json:"findings" doc:"the reasons for this forecast: the checks that would allow or block a failover, and how its duration and data loss were estimated"`
 	NextSteps []api.Remedy  `json:"next_steps" doc:"the steps that you can take to improve the outcome"`
 
 	Scenarios []Scenario `json:"scenarios" doc:"one forecast for each of three scenarios: the primary's host fails (host), the host and its BMC fail (host-and-bmc), or the whole site fails (site). The other fields of the forecast describe only the 'host' scenario"`
@@ -127,7 +127,7 @@ func forecastScenario(
 		if current.Cause == health.CauseNoVote {
 			f.Summary += "The remaining nodes would have no quorum."
 		} else {
-			f.Summary += "The qdevice heuristics fail on the remaining nodes."
+			f.Summary += "The nodes that would have to take over are currently failing their qdevice heuristics."
 		}
 	default:
 		t = runWorstTrial(v, c, scenario)
@@ -204,7 +204,7 @@ func (t *trial) describeBlocker() string {
 	case c.Settings.Pause:
 		return "the cluster is in maintenance mode"
 	case t.verdict.DecisiveRule == ruleUnfencedNode:
-		return "the failed node would keep the quorum device's vote until an operator fences it"
+		return "the quorum device could not vote for the surviving nodes until an operator fences the failed node"
 	case c.Primary == "":
 		return "no member could be promoted" + t.describeIneligibleMembers()
 	case !c.LacksLivePrimary():
@@ -249,7 +249,7 @@ func (t *trial) describeWait() string {
 	lease := fmt.Sprintf("the %.0f s lease", t.ttl.Seconds())
 	unchecked := ""
 	if len(t.before.State.PathWitnesses(t.host)) == 0 {
-		unchecked = " (no witness has checked its fence device yet)"
+		unchecked = ". Fencing might fail, because no witness has checked its fence device yet"
 	}
 	switch {
 	case t.rule == "" && !t.original.Traits().SinglePrimary:
@@ -260,22 +260,23 @@ func (t *trial) describeWait() string {
 		return "The failover would not wait for fencing, because " + t.member +
 			" cannot commit without its synchronous standby"
 	case t.evidence == host.EvidenceSyncReplication:
-		return "Primary " + t.member + " cannot commit without its synchronous standby, so the failover would not " +
-			"wait for fencing. Only " + lease +
+		return "Primary " + t.member + " cannot commit without its synchronous standby. " +
+			"This prevents split-brain, so the failover would not wait for fencing. Only " + lease +
 			" would have to expire first"
 	case t.evidence == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
 	case t.evidence == host.EvidenceAssumed:
-		return "Primary " + t.member + " would be assumed to have stopped when " + lease + " has expired"
+		return "Primary " + t.member + " would be assumed to have stopped, without fencing, when " + lease +
+			" has expired"
 	case t.evidence == host.EvidenceStorage:
 		return "Host " + t.host + " would be added to the Ceph blocklist when " + lease + " has expired" + unchecked
 	case t.rule == ruleFast:
 		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked
 	case !t.original.Traits().SinglePrimary:
-		return "Host " + t.host + " would be fenced first" + unchecked
+		return "Host " + t.host + " would be fenced before the vote moves" + unchecked
 	case t.waitsForDeviceTest():
 		return "The failover would wait for " + lease + " to expire. The fence device of " + t.host +
-			" is untested, and fast failover requires a tested device"
+			" is untested, so fast failover cannot skip this wait"
 	}
 	return "Host " + t.host + " would be fenced when " + lease + " has expired" + unchecked
 }

@@ -296,7 +296,7 @@ func TestHealthAgreesWithTrials(t *testing.T) {
 
 func TestNoManualFailoverIsPromisedWithoutASuccessor(t *testing.T) {
 	l := assignSites(newDemo(t, nil, deviceTested), "aaa", "abc")
-	must.Contain(t, l.View().Health("demo").Reason, "A site failure would leave no member to promote")
+	must.Contain(t, l.View().Health("demo").Reason, "whole site would leave no member to promote")
 	must.Contain(t, enableSynchronousMode(l, "pg2").View().Health("demo").Reason,
 		"would stop the cluster. Reason: no member outside the failed site could be promoted")
 }

@@ -135,7 +135,8 @@ func (corosyncModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure)
 		}
 	}
 	if !corosync.IsQuorateWithoutDevice(p.cluster, survivors) {
-		return errors.New("the remaining nodes would have too few votes without the quorum device")
+		return errors.New("the quorum device would stop voting, and the remaining corosync nodes would have too " +
+			"few votes")
 	}
 	return nil
 }

@@ -116,14 +116,14 @@ func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) er
 	switch status := lease.FailsafeStatusOf(p.cluster); {
 	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) > 0:
 		return fmt.Errorf("writes would stop. "+
-			"The remaining member needs the witnesses' permission to continue without %s", f.Hosts[0])
+			"Host %s would be down, and the surviving database member needs the witnesses' permission to run "+
+			"alone", f.Hosts[0])
 	case p.cluster.Settings.Pause, lease.IsMultiPrimary(p.cluster):
 		return nil
 	case !status.Available:
-		return errors.New("the primary would stop, because failsafe mode is unavailable: " + status.Reason)
+		return errors.New("the primary would stop. Failsafe mode cannot prevent this at present: " + status.Reason)
 	case len(f.Hosts) > 0:
-		return fmt.Errorf("the primary would stop, because failsafe mode requires a response from %s, "+
-			"which would be down",
+		return fmt.Errorf("the primary would stop. Failsafe mode could not prevent this, because %s would be down",
 			f.Hosts[0])
 	}
 	return nil

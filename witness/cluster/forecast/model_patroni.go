@@ -113,8 +113,8 @@ func (patroniModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) 
 	}
 	for _, m := range p.cluster.Spec.Members {
 		if keys.Failsafe[m.Name] && !p.survives(f, m.Name) {
-			return fmt.Errorf("the primary would step down, because failsafe_mode requires a response from %s, "+
-				"which would be down", m.Name)
+			return fmt.Errorf("the primary would step down. Patroni's failsafe_mode could not prevent this, "+
+				"because %s would be down", m.Name)
 		}
 	}
 	return nil

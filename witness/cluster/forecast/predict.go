@@ -141,7 +141,7 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 		return p.stopWithoutPrimary(f, CauseWitnessQuorum, noQuorum)
 	}
 	if err := p.model.checkRunsWithoutWitnesses(p, f); err != nil {
-		return newEffect(OutcomeStops, CauseWitnessQuorum, "%s. Without a quorum, %v", noQuorum, err)
+		return newEffect(OutcomeStops, CauseWitnessQuorum, "%s. As a result, %v", noQuorum, err)
 	}
 	if f.Host != "" {
 		return unknownEffect(CauseUnknownFencing, noQuorum+". The corosync cluster would keep its own quorum, "+
@@ -157,7 +157,8 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 	keepsName := (whenStale == "last-good" || whenStale == "fixed") && len(f.SurvivingWitnesses(p.view.Presence)) > 0
 	if c.Spec.Zone != "" && !keepsName {
 		return newEffect(OutcomeStops, CauseNoDNS,
-			"%s. The cluster would keep running, but clients would be unable to resolve its DNS name in zone %s",
+			"%s. The cluster would keep running, but clients would be unable to resolve its DNS name in zone %s. "+
+				"The witnesses need a quorum to answer for that name",
 			noQuorum, c.Spec.Zone)
 	}
 	return newEffect(OutcomeDegraded, CauseWitnessQuorum,

@@ -73,7 +73,8 @@ func (p *Predictor) newTrial(f *cluster.Failure) *trial {
 func (p *Predictor) predictWithoutTrial(f *cluster.Failure) (Effect, bool) {
 	c, clusters := p.cluster, p.view.Clusters()
 	if c.Settings.Pause {
-		return p.stopWithoutPrimary(f, CauseMaintenance, "the cluster is in maintenance mode"), true
+		return p.stopWithoutPrimary(f, CauseMaintenance,
+			"the cluster is in maintenance mode, which disables automatic failover"), true
 	}
 	// A healthy cluster with a single primary has a successor for that primary.
 	hasSuccessor := c.Traits().SinglePrimary && p.health.Status.OK() && len(f.Hosts) == 1

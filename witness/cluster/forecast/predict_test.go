@@ -82,7 +82,7 @@ func TestPredictPatroni(t *testing.T) {
 
 		{async(), loseQuorumAnd(), "stops witness-quorum [] 0s, loss none"},
 		{failsafe, loseQuorumAnd(), "degraded witness-quorum"},
-		{failsafe, loseQuorumAnd("h3"), "failsafe_mode requires a response from pg3"},
+		{failsafe, loseQuorumAnd("h3"), "failsafe_mode could not prevent this, because pg3 would be down"},
 		{failsafe, loseQuorumAnd("h1"), "stops witness-quorum [] 0s, loss possible"},
 
 		{async(), cluster.Failure{HostsWithoutSite: []string{"h1"}}, "unknown unknown-site"},
@@ -131,7 +131,8 @@ func TestPredictLease(t *testing.T) {
 			continue
 		}
 		must.Contain(t, describeEffect(v, loseHosts("h2")), "degraded")
-		must.Contain(t, describeEffect(v, loseQuorumAnd()), "stops witness-quorum", "failsafe mode is unavailable")
+		must.Contain(t, describeEffect(v, loseQuorumAnd()), "stops witness-quorum",
+			"Failsafe mode cannot prevent this at present")
 		isSynchronous := len(c.Kind().(cluster.FailureModel).SynchronousStandbys(&v.State.Registry, c)) > 0
 		want := "degraded"
 		if isSynchronous {

@@ -92,7 +92,8 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 // SessionEndedError returns the refusal for a request whose session has ended.
 func (m *MemberUpdate) SessionEndedError() *entry.Error {
 	return entry.Refusedf(api.RuleLeaseEnded,
-		"the session of %s in cluster %s has ended. The client must stop the service and release the lease with the "+
+		"the session of %s in cluster %s has ended. The agent recovers automatically. "+
+			"A custom client must stop the service and release the lease with the "+
 			"old session ID. It can then acquire the lease again with a new session ID",
 		m.Member, m.Lease)
 }

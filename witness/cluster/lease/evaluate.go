@@ -83,7 +83,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false, health.Finding{
 			Rule:    "lease.self-fencing",
 			Verdict: health.No,
-			Text:    c.Primary + " has lost its lease, but may be committing writes without the other member",
+			Text:    c.Primary + " has lost its lease, but may still be accepting writes as a standalone node",
 		})
 		recordBlockingRule(eval)
 	case s.HasEvidence(c):
@@ -103,15 +103,15 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false, health.Finding{
 			Rule:    "lease.self-fencing",
 			Verdict: health.No,
-			Text:    c.Primary + " may still be running. Reason: " + cluster.DescribeIgnoredWatchdog(c.PrimaryHost),
+			Text:    c.Primary + " may still be running, and " + cluster.DescribeIgnoredWatchdog(c.PrimaryHost),
 		})
 		recordBlockingRule(eval)
 	default:
 		eval.Require(false,
 			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
 				" may still be running. " +
-				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), but this primary did not meet " +
-				"that requirement"})
+				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), but this primary did not " +
+				"report the required type of self-fencing"})
 		recordBlockingRule(eval)
 	}
 }
@@ -158,7 +158,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 		// Members that were all cut off come back one by one, so the primary may be about to
 		// return.
 		wait(cluster.RuleSettle,
-			"the failover of %s is no longer blocked. Primary %s has %s to report that it has stopped. "+
+			"the failover of %s waits briefly in case the primary reconnects. "+
+				"Primary %s has %s to report that it has stopped. "+
 				"Otherwise %s will be fenced",
 			c.Name, c.Primary, cluster.SettleTime(c.Settings), pending.Host)
 		recordBlockingRule(eval)
@@ -318,8 +319,8 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 		if ok, f := ruleCandidate(s, other); !ok {
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
-				Text: fmt.Sprintf("fencing of %[1]s is blocked, because the host also runs the healthy primary of "+
-					"%[2]s. Cluster %[2]s would be unable to fail over. Reason: %[3]s",
+				Text: fmt.Sprintf("fencing %[1]s would cause an outage of another cluster. "+
+					"The host also runs the healthy primary of %[2]s. Currently, %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}

@@ -52,16 +52,17 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after "+
 			"its lease expires. "+
-			"This is not verified",
+			"The witnesses cannot verify this assumption",
 			c.Primary, state.SelfFencingTimeout)
 	case c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		assumed.Available = true
 		assumed.Reason = fmt.Sprintf("%s is assumed to stop before its lease expires. "+
 			"The witnesses do not verify this assumption", c.Primary)
 	case c.Spec.SelfFencing == string(api.SelfFencingSoftware):
-		assumed.Reason = c.Primary + " does not report any self-fencing"
+		assumed.Reason = c.Primary + " does not report that self-fencing is enabled"
 	default:
-		assumed.Reason = "software self-fencing alone is not accepted as evidence that a failed primary has stopped"
+		assumed.Reason = "self-fencing without a hardware watchdog is not accepted as evidence that a failed " +
+			"primary has stopped"
 		assumed.NextSteps = []api.Remedy{{Text: "to rely on software self-fencing, set `self_fencing: software`. " +
 			"This risks split-brain if the primary's kernel hangs during a network partition"}}
 	}

@@ -217,9 +217,9 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. In failsafe mode, "+
-			"%[1]s keeps running while it can reach its replicas. Its replicas were removed from the configuration, "+
-			"but may still be responding to it",
+		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. "+
+			"Its replicas were removed from Quorate's configuration, but may still be running. "+
+			"Failsafe mode keeps %[1]s running as long as it can reach them",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
@@ -243,11 +243,11 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". In failsafe mode, the primary keeps accepting writes while all of its replicas "+
-			"allow it to. The failover waits until replica %s has withdrawn that permission",
+		e.Reason += fmt.Sprintf(". However, failsafe mode is on, and postpones the stop while all replicas "+
+			"permit the primary to run. The failover waits until replica %s has withdrawn that permission",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
-		e.Reason += ". The failover waits longer than usual, because the primary may have kept running in failsafe mode"
+		e.Reason += ". However, failsafe mode may have postponed the stop, so the failover waits longer than usual"
 	}
 }
 

@@ -69,7 +69,7 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	eval.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
 	if !passesFastFailoverRules(eval) {
 		eval.Conclude(eval.Verdict.DecisiveRule,
-			"%s appears to be down, but fencing waits until the primary's lease expires. Reason: %s", name,
+			"%s appears to be down, but this cluster's failover waits for its lease to expire. Reason: %s", name,
 			eval.Verdict.Summary)
 		return
 	}
@@ -138,7 +138,7 @@ func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Find
 				Rule:    "lease.grace",
 				Verdict: health.Wait,
 				Text: other.Name + " has a grace period (`grace_period`), " +
-					"so its primary must not be fenced before the lease expires",
+					"which rules out fast failover",
 			}
 		}
 		allowed := s.UsesFastFailover(other.Spec) && Kind{}.UsesFenceDevices(other.Spec)

@@ -117,7 +117,7 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 			why:    "no replica of db can take over",
 			events: with(func(env *testEnv) { env.expireSessions("db/b") }),
 		},
-		"the host was turned away": {why: "may only appear to be down", events: with(func(env *testEnv) {
+		"the host was turned away": {why: "may be a false alarm", events: with(func(env *testEnv) {
 			env.reportDown("a", host.SignalRejected, "w2")
 		})},
 		"the standby is unreachable too": {why: "a network problem", events: with(func(env *testEnv) {
@@ -182,7 +182,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		env.testDevice("a")
 		env.expectRenewal("two/b", lease.MemberReport{}, api.LeaseActionFollow)
 		env.reportHostDown("a")
-		env.expectNoPowerOff("one", "colocation group, so they must fail over to the same host")
+		env.expectNoPowerOff("one", "must fail over to the same host. The member of")
 	})
 }
 

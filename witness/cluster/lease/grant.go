@@ -67,7 +67,8 @@ func checkPromotionAt(s *cluster.Registry, c *cluster.Cluster, member string, no
 	}
 
 	if report := &StateOf(c).Replica(member).Report; report.Component.State != "" && !IsMultiPrimary(c) {
-		return entry.Refusedf("lease.ready", "it uses a multi-primary driver, but another member does not")
+		return entry.Refusedf("lease.ready", "its agent uses a multi-primary driver (Galera), "+
+			"but not every member reports such a driver. Check that all agents of the cluster use the same driver")
 	}
 
 	// The member must be on the right host.
@@ -251,7 +252,7 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	// member must therefore have reached that primary's final position.
 	if latest.Mode == api.ModeAlone && !isLatestPrimary && !state.hasFinalPosition(candidate) {
 		return errors.New(latest.Member + " acknowledged writes without waiting for a replica, " +
-			"so this member may be missing them")
+			"so the replicas may be missing them")
 	}
 
 	// Rule 5: If max_lag is set, the member is at most that far behind the latest primary.
@@ -424,8 +425,9 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
-		return fmt.Errorf("it has not reported a fresh replication position since the old primary (epoch %d) lost "+
-			"its role. The agent does this automatically. A custom client must read the position again and send it "+
+		return fmt.Errorf("it has not reported a fresh replication position since the old primary (epoch %d) "+
+			"lost its role. Wait for the agent's next report. A custom client must read the position again and "+
+			"send it "+
 			"with `after: %[1]d`",
 			c.Epoch)
 	}
@@ -453,7 +455,8 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 		}
 		followedLatestPrimary := other.LastFollowedEpoch >= latest.Epoch
 		if (isWithinTTL && followedLatestPrimary) || state.mayHaveAcknowledged(other) {
-			return errors.New(other.Member + " has not reported its final replication position yet")
+			return errors.New(other.Member + " has not reported its final replication position yet, " +
+				"and may have newer data")
 		}
 	}
 	return nil
@@ -532,7 +535,7 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	// Rule 3: The other member's agent has verified that its service accepts no writes.
 	if isConnected && other.Report.MayBePrimary {
 		return fmt.Errorf("%s may be running as the primary (%s). "+
-			"If this persists, repair its service or run `witnessctl fence off %s`",
+			"If this persists, check the agent and the database on that host, or run `witnessctl fence off %s`",
 			otherSpec.Name, textutil.OrDefault(other.Report.Reason, "its agent has not checked "+
 				"the service yet"), otherSpec.Host)
 	}
@@ -541,9 +544,10 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	if hasData && len(other.Report.Position) == 0 {
 		detail := ""
 		if other.Report.Reason != "" {
-			detail = ": " + other.Report.Reason
+			detail = ". Its agent reports: " + other.Report.Reason
 		}
-		return errors.New(otherSpec.Name + " has not reported its replication position" + detail)
+		return errors.New(otherSpec.Name + " has not reported its replication position, " +
+			"and may have newer data" + detail)
 	}
 
 	// Rule 5: The member has all data of the other member. A member that is already running as the
@@ -590,7 +594,7 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 	for _, grouped := range s.ColocationGroup(c) {
 		if grouped.Primary != "" && grouped.PrimaryHost != host {
 			return fmt.Errorf("the primary of cluster %s is on %s. "+
-				"Clusters in the same colocation group must have their primaries on one host",
+				"This cluster is in the same colocation group, so its primary must run on that host too",
 				grouped.Name, grouped.PrimaryHost)
 		}
 	}
@@ -619,8 +623,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"it cannot take over cluster " + grouped.Name + " too. Both clusters are in one colocation group, " +
-				"so they must fail over to the same host. In cluster " + grouped.Name + ", " + err.Error(),
+			"the colocated cluster " + grouped.Name + " must fail over to the same host. " +
+				"The member of " + grouped.Name + " on " + host + " is not eligible: " + err.Error(),
 		)
 	}
 	return nil

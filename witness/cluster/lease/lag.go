@@ -246,7 +246,7 @@ func Warnings(c *cluster.Cluster, member string) []string {
 		warnings = append(warnings, err.Error())
 	}
 	if own.Report.LinkError != "" {
-		warnings = append(warnings, "its replication link is down: "+own.Report.LinkError)
+		warnings = append(warnings, "replication problem: "+own.Report.LinkError)
 	}
 	return warnings
 }

@@ -41,7 +41,7 @@ func (Kind) Traits() cluster.Traits {
 
 // RemovalEffect implements [cluster.Reporter].
 func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
-	return "the witnesses will reject lease requests from the cluster's members, so no member can be primary"
+	return "the witnesses will no longer grant or renew the cluster's lease, so no member can be primary"
 }
 
 // TTL returns how long a session lives after its last renewal.

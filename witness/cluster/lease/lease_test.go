@@ -192,10 +192,10 @@ func TestADivergedFormerPrimaryIsNotPromoted(t *testing.T) {
 	forked := replicaReport(99, 0, 2)
 	forked.LostWrites = "rows 11 to 99"
 	env.expectAcquire("db/a", forked, "it has not yet replicated from the latest primary b (epoch 2)")
-	env.ExpectEvent("data-lost", "is missing data that a had. Details: rows 11 to 99")
+	env.ExpectEvent("data-lost", "is missing data that a had. This affects rows 11 to 99")
 	forked.LostWrites = "possibly row 100"
 	env.MustApply(env.newUpdate("db/a", forked))
-	env.ExpectEvent("data-lost", "may be missing data that a had. Details: possibly row 100")
+	env.ExpectEvent("data-lost", "may be missing data that a had. This affects possibly row 100")
 }
 
 func TestAnEpochThatWasNotUsed(t *testing.T) {

@@ -21,7 +21,8 @@ func (Kind) CheckAdoption(s *cluster.Registry, spec *cluster.ClusterSpec) *entry
 	for key := range s.KV.WithPrefix(prefix) {
 		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {
 			return entry.Refusedf("config.leftover-keys",
-				"lease cluster %s cannot be created, because the etcd key %s already exists. Choose another name, "+
+				"cluster %s cannot be created, because the etcd key %s already exists. "+
+					"The witnesses need that key prefix for the new cluster. Choose another name, "+
 					"or stop the program that writes the key and run `etcdctl del --prefix %s`",
 				spec.Name, textutil.TruncateName(key), prefix)
 		}

@@ -59,14 +59,15 @@ func checkInPrimaryComponent(c *cluster.Cluster, member string) error {
 		if err := checkBootstrap(c, replica); err != nil {
 			return err
 		}
-		return errors.New("it has the newest data, but has not bootstrapped the cluster yet")
+		return errors.New("its agent has not bootstrapped the Galera cluster yet. " +
+			"This member has the newest data, so it must start first")
 	case !state.IsPrimary():
 		return errors.New("it is not in Galera's primary component")
 	case state == api.ComponentAlone && peer.liveComponent().State == api.ComponentAlone:
 		return fmt.Errorf("this member and %s report separate Galera primary components (split-brain)", peer.Member)
 	case state == api.ComponentAlone && !isCoPrimary(c, replica):
-		return errors.New("it lacks the cluster's newest data, and may have been bootstrapped without the " +
-			"witnesses. Stop its server")
+		return errors.New("it lacks the cluster's newest data. It may have been bootstrapped manually as a separate " +
+			"Galera cluster. Stop its database server")
 	case state == api.ComponentAlone, c.Primary == "" && isCoPrimary(c, replica):
 		return nil
 	}
@@ -99,7 +100,8 @@ func multiPrimaryEvidence(c *cluster.Cluster) []cluster.EvidenceStatus {
 		Reason:    fmt.Sprintf("%s cannot commit without %s", c.Primary, peer.Member),
 	}
 	if !status.Available {
-		status.Reason = c.Primary + " may be committing writes without the other member"
+		status.Reason = c.Primary + " may still be accepting writes as a standalone node, without replicating " +
+			"to " + peer.Member
 	}
 	return []cluster.EvidenceStatus{status}
 }

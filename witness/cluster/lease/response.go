@@ -257,9 +257,9 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 	for _, grouped := range s.ColocationGroup(c) {
 		if mustJoinPrimaryOf(s, c, grouped) {
 			return fmt.Errorf(
-				"the primary must move, because all primaries of a colocation group must share a host. "+
-					"The primary of cluster %s is on %s",
-				grouped.Name, grouped.PrimaryHost,
+				"the primary must move to %s, where the primary of cluster %s runs. "+
+					"Both clusters are in one colocation group, so their primaries must share a host",
+				grouped.PrimaryHost, grouped.Name,
 			)
 		}
 		if grouped.Primary != "" {
@@ -270,8 +270,9 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 		err := checkEligible(s, grouped, grouped.Spec.MemberOn(c.PrimaryHost).Name)
 		if err != nil && slices.ContainsFunc(c.Spec.Members, canTakeOverGroup) {
 			return fmt.Errorf(
-				"the primary must move, because all primaries of a colocation group must share a host. "+
-					"The member of cluster %s on %s cannot be promoted, because %s",
+				"the primary must move away from %[2]s, because cluster %[1]s cannot have its primary there. "+
+					"Both clusters are in one colocation group, so their primaries must share a host. "+
+					"The member of %[1]s on %[2]s cannot be promoted, because %[3]s",
 				grouped.Name, c.PrimaryHost, err,
 			)
 		}

@@ -29,7 +29,8 @@ func TestOnePowerOffReleasesAllShards(t *testing.T) {
 	env := newShards(t)
 	env.expectRenewal("one/b", lease.MemberReport{}, api.LeaseActionFollow)
 	env.expireAndFence("two/a")
-	env.expectPrimary("two", "a", "fencing of a is blocked, because the host also runs the healthy primary of one")
+	env.expectPrimary("two", "a", "fencing a would cause an outage of another cluster. "+
+		"The host also runs the healthy primary of one")
 	env.expectRenewal("one/b", ready, api.LeaseActionFollow)
 	env.runDecisions(cluster.OutcomeConfirmed)
 	// If the device controlled another machine, the primary of cluster one would keep running.
@@ -110,13 +111,14 @@ func TestColocationGroupIsAddedToRunningLeases(t *testing.T) {
 func TestAGroupStaysTogether(t *testing.T) {
 	env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
 	env.MustApply(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
-	env.expectAcquire("one/b", ready, "the primary of cluster two is on a. Clusters in the same colocation group")
+	env.expectAcquire("one/b", ready, "the primary of cluster two is on a. "+
+		"This cluster is in the same colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
-	env.expectAcquire("two/a", ready, "it cannot take over cluster one too. Both clusters are in one colocation "+
-		"group, so they must fail over to the same host. In cluster one, it has crashed")
+	env.expectAcquire("two/a", ready, "the colocated cluster one must fail over to the same host. "+
+		"The member of one on a is not eligible: it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
-	env.expectAcquire("one/a", ready, "the primary of cluster two is on b. Clusters")
+	env.expectAcquire("one/a", ready, "the primary of cluster two is on b. This cluster")
 	env.expectAcquire("one/b", ready, "holds")
 
 	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})

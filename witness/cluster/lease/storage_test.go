@@ -59,7 +59,7 @@ func TestStorageFencedPrimaryKeepsCalling(t *testing.T) {
 
 func TestInvalidStorageConfigurations(t *testing.T) {
 	for want, edit := range map[string]func(*witness.Config){
-		"may not stop the writes":    func(c *witness.Config) { c.Clusters = append(c.Clusters, leaseSpec("x", "ab")) },
+		"might fail to stop":         func(c *witness.Config) { c.Clusters = append(c.Clusters, leaseSpec("x", "ab")) },
 		"a fencing level of its own": func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
 		"after the other devices":    func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 3 },
 		"would block 10.9.0.1":       func(c *witness.Config) { c.Hosts[1].Fence[1].Device = "ceph-a" },

@@ -173,8 +173,8 @@ func checkMayContinueAlone(c *cluster.Cluster, replica *Replica) error {
 	case peer.Member == "":
 		return errors.New("a multi-primary cluster must have exactly two members")
 	case vote.Owner != "" && vote.Owner != replica.Member:
-		return fmt.Errorf("%s has the witnesses' deciding vote, "+
-			"so it may have committed writes without this member", vote.Owner)
+		return fmt.Errorf("%s was allowed to run alone, and may have committed writes that %s lacks", vote.Owner,
+			replica.Member)
 	case !vote.Verified:
 		return errors.New("the members have not yet reported that they form one Galera primary component")
 	case !vote.isCurrent(replica.Report.Component):
@@ -193,7 +193,8 @@ func checkPeerInactive(c *cluster.Cluster, replica *Replica) error {
 	case other.State.IsPrimary():
 		return fmt.Errorf("it has not rejoined %s in Galera's primary component yet", peer.Member)
 	case other.State != api.ComponentInactive || other.Answers != replica.Report.Component.Claim:
-		return fmt.Errorf("%s has not reported its final replication position, and may be running or have newer data",
+		return fmt.Errorf("%s may be running or have newer data. That member has not reported the position at which "+
+			"its database stopped",
 			peer.Member)
 	case other.Claim != "" && other.Claim == StateOf(c).Tiebreak.Claim:
 		return fmt.Errorf("%s is bootstrapping the cluster", peer.Member)
@@ -212,17 +213,17 @@ func checkBootstrap(c *cluster.Cluster, replica *Replica) error {
 	case own.History == "" || other.History == "":
 		return errors.New("the replication position of at least one member is unknown")
 	case own.History != other.History:
-		return fmt.Errorf("its data cannot be compared with that of %s, which has another cluster UUID", peer.Member)
+		return fmt.Errorf("its data cannot be compared with that of %s, whose Galera cluster UUID differs", peer.Member)
 	case own.Seqno < other.Seqno:
 		return fmt.Errorf("it is missing data. Its Galera seqno is %d, but %s is at %d",
 			own.Seqno, peer.Member, other.Seqno)
 	case !vote.isCurrent(own):
-		return fmt.Errorf("it has lost data. The cluster had already reached the Galera position %s:%d",
-			vote.History, vote.Seqno)
+		return fmt.Errorf("it has lost data. Its Galera position is %s:%d, but the cluster had already reached %s:%d",
+			own.History, own.Seqno, vote.History, vote.Seqno)
 	case own.Seqno == other.Seqno && vote.Owner == peer.Member:
 		// A bootstrap command of that member's previous agent may still be running.
-		return fmt.Errorf("%s is preferred. Both members have the same data, "+
-			"but that member has the witnesses' deciding vote", peer.Member)
+		return fmt.Errorf("%s is preferred. Both members have the same data, but the witnesses have already allowed "+
+			"%[1]s to run alone", peer.Member)
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func TestVoteIsExclusiveAndNeverExpires(t *testing.T) {
 	env.expireAndFence("db/a")
 	env.advanceTime(time.Hour)
 	env.expectVote("b", component(api.ComponentWaiting, 10, "b1", ""), "a")
-	env.expectPrimary("db", "a", "may be committing writes without the other member")
+	env.expectPrimary("db", "a", "may still be accepting writes as a standalone node")
 }
 
 func TestLeaseFollowsVoteWithoutFencing(t *testing.T) {
@@ -161,7 +161,7 @@ func TestManualBootstrapWithOtherDataIsNotJoined(t *testing.T) {
 			if got := env.responseTo(env.newUpdate("db/b", ready)).Tiebreak.Peer; got.State == api.ComponentAlone {
 				t.Errorf("b would join %+v", got)
 			}
-			env.expectPrimary("db", "", "bootstrapped without the witnesses")
+			env.expectPrimary("db", "", "bootstrapped manually")
 
 			// An operator accepts that data by starting the other server.
 			joined := lease.Component{State: api.ComponentPaired, History: own.History, Seqno: 6, Returned: "a2"}

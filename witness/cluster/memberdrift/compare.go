@@ -105,7 +105,8 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 	isIdentical := !slices.ContainsFunc(members, func(m memberSource) bool { return m.items != first.items })
 	// A file that exists nowhere probably has a misspelled path, and must not count as compared.
 	if isIdentical && strings.HasPrefix(name, api.SourceFilePrefix) && first.items.Value() == "{}" {
-		c.addUnknown("%s was not compared, because no member has reported that the file exists. Check the path", name)
+		c.addUnknown("%s was not compared, because no member has found the file. "+
+			"Check the path in the agents' configuration", name)
 		return
 	}
 	c.result.Sources = append(c.result.Sources, name)
@@ -125,7 +126,8 @@ func (c *comparison) compareSource(name string, members []memberSource) {
 	}
 	if skippedHashes {
 		c.addUnknown("some values of the %s configuration were not compared. "+
-			"The agents hash them with different key files. Copy the same key file to all members", name)
+			"The agents hash them with different key files. Copy the same key file to all members. "+
+			"See docs/guides/drift.md", name)
 	}
 }
 

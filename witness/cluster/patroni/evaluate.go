@@ -128,8 +128,8 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	hostDown, sessionsLost := evaluateFailureSignals(eval)
 	if !hostDown {
 		eval.AddFinding("fast.agree", health.No, "",
-			"fast failover requires two independent signals that the primary is down. For example, a majority of the "+
-				"witnesses cannot reach the host, and the lease renewal is overdue")
+			"there is too little evidence that the primary is down. Fast failover requires two independent signals, "+
+				"such as an unreachable host and an overdue lease renewal")
 		eval.Conclude("fast.agree",
 			"no failover is needed. Primary %s of %s has a valid lease",
 			c.Primary, c.Name)
@@ -137,7 +137,8 @@ func evaluateLiveLease(eval *cluster.Evaluator) {
 	}
 	eval.AddFinding("fast.agree", health.Yes, "", "two independent signals show that "+hostName+" is down")
 	if !watchesSignals(eval.View.State, c) {
-		eval.AddFinding("fast.policy", health.No, "fast_failover=off", "fast failover is off for cluster "+c.Name)
+		eval.AddFinding("fast.policy", health.No, "fast_failover=off",
+			"fast failover is off for cluster "+c.Name+", so a failover starts only after the lease expires")
 		eval.Conclude("fast.policy",
 			"%s appears to be down. Fast failover is off for cluster %s, "+
 				"so the witnesses wait for the primary's lease to expire",
@@ -226,8 +227,8 @@ func reportFastFailover(eval *cluster.Evaluator, options fastFailoverOptions) {
 			c.PrimaryHost, c.Name)
 	default:
 		eval.Conclude(options.testedFinding.Rule,
-			"%s appears to be down. The failover waits for the primary's lease to expire. Even `fast_failover: on` "+
-				"would not shorten the wait, because %s",
+			"%s appears to be down. The failover waits for the primary's lease to expire. "+
+				"Fencing the host earlier would be unsafe, because %s",
 			c.PrimaryHost, options.testedFinding.Text)
 	}
 	// DryRunEntry is set once this is in the log.
@@ -246,7 +247,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 	eval.AddFinding("fast.policy", health.Yes, "fast_failover=on", "fast failover is on for cluster "+c.Name)
 	secondSignal := "its lease renewal is overdue"
 	if sessionsLost {
-		secondSignal = "it has lost its connections to the witnesses"
+		secondSignal = hostName + " has lost its connections to the witnesses"
 	}
 	switch {
 	case options.canPowerOff:
@@ -261,7 +262,7 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	case options.synchronous:
 		eval.Conclude("fast.agree",
-			"the primary's lease on %s is being revoked early, so a synchronous standby can take over. A "+
+			"the primary's lease on %s is being revoked early, so that a synchronous standby can take over. A "+
 				"majority of the witnesses cannot reach the host, and %s",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{
@@ -271,7 +272,8 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	default:
 		eval.Conclude(options.testedFinding.Rule,
-			"%s appears to be down, but the failover waits for the primary's lease to expire. Reason: %s",
+			"%s appears to be down, but the failover waits for the primary's lease to expire. "+
+				"Fencing the host earlier would be unsafe, because %s",
 			hostName, options.testedFinding.Text)
 	}
 }
@@ -397,7 +399,7 @@ func proposePowerOffIfDue(eval *cluster.Evaluator) bool {
 		return false
 	}
 	eval.AddFinding("fence.backoff", health.Yes, fmt.Sprintf("attempts=%d", pending.Attempts),
-		"the next fencing attempt is due")
+		"the next attempt to fence "+pending.Host+" can start now")
 	eval.Conclude("failover.fence", "%s", cluster.FormatFencing(c))
 	eval.Propose("failover.fence", eval.Verdict.Summary, cluster.PlannedAction{
 		Kind:     cluster.ActionFenceOff,
@@ -416,7 +418,8 @@ func waitsForEvidence(eval *cluster.Evaluator) bool {
 	for _, evidence := range eval.View.State.Evidence(c) {
 		if evidence.Available {
 			eval.Conclude(cluster.EvidenceRule(evidence.Kind),
-				"%[2]s will fail over after a safety delay, without confirmation that %[1]s is off. Reason: %[3]s",
+				"%[2]s will fail over after a safety delay, without confirmation that %[1]s is off. "+
+					"The failover is allowed because %[3]s",
 				c.PendingFence.Host, c.Name, evidence.Reason)
 			return true
 		}
@@ -436,9 +439,10 @@ func waitsForReconnect(eval *cluster.Evaluator) bool {
 		return false
 	}
 	eval.AddFinding(cluster.RuleSettle, health.Wait, fmt.Sprintf("time=%s", cluster.SettleTime(c.Settings)),
-		"the failover is no longer blocked, but the primary gets time to reconnect before it is fenced")
+		"fencing is delayed, so that the primary has a last chance to reconnect to the witnesses")
 	eval.Conclude(cluster.RuleSettle,
-		"the failover of %s is no longer blocked. Primary %s has %s to reconnect. Otherwise its host %s will be fenced",
+		"the failover of %s is no longer blocked. Primary %s has %s to reconnect to the witnesses. "+
+			"Otherwise its host %s will be fenced",
 		c.Name,
 		c.Primary, cluster.SettleTime(c.Settings), pending.Host)
 	recordBlockingRule(eval, cluster.RuleSettle)
@@ -460,7 +464,8 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	finding.Inputs = fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	eval.Verdict.Findings = append(eval.Verdict.Findings, finding)
 	eval.Conclude(finding.Rule,
-		"%s will not be fenced until the primary's lease TTL has run out. The witnesses wait because %s",
+		"%s will not be fenced until the primary's lease TTL has run out. By then, Patroni should have stopped the "+
+			"primary on its own. The witnesses wait because %s",
 		hostName, finding.Text)
 	return true
 }

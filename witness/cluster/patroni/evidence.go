@@ -42,8 +42,8 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 				"This risks split-brain if Patroni hangs during a network partition"},
 		}
 	case c.Settings.Pause:
-		status.Reason = "the cluster is in maintenance mode, " +
-			"so an expired lease does not show that the primary has stopped"
+		status.Reason = "the cluster is in maintenance mode, so Patroni does not stop the primary when its lease " +
+			"expires"
 	default:
 		status.Available = true
 		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires. "+

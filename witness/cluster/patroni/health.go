@@ -34,7 +34,7 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 			"%s is configured, but no member has tried to become primary yet", c.Name)
 	}
 	eligible, ineligible := listCandidates(view, c)
-	since, cause := c.SettleUntil, "the witnesses were restored from a backup"
+	since, cause := c.SettleUntil, "its state is unknown, because the witnesses were restored from a backup"
 	if c.LastRelease != nil {
 		since, cause = c.LastRelease.At, c.LastRelease.Describe().String()
 	}
@@ -44,9 +44,8 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 			c.Name, ineligible)
 	case view.Now.Sub(since) > electionTimeout(c):
 		return health.New(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
-			"%s has had no primary for %s, although %s can be promoted", c.Name,
-			textutil.FormatAge(view.Now.Sub(since)),
-			strings.Join(eligible, " and "))
+			"%s has had no primary for %s, although Patroni is allowed to promote %s", c.Name,
+			textutil.FormatAge(view.Now.Sub(since)), strings.Join(eligible, " or "))
 	}
 	return health.New(c.Name, health.CauseElecting, "",
 		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s (%[2]s)",
@@ -141,7 +140,8 @@ func detectPrimaryDisruption(view cluster.View, c *cluster.Cluster) (health.Heal
 			c.Name, c.Primary, to), true
 	case len(signs) > 0:
 		return health.New(c.Name, health.CausePrimaryUnresponsive, "",
-			"primary %s may be down. Its lease is still valid, but %s", c.Primary, strings.Join(signs, ", and ")), true
+			"primary %s may be down. Its lease is still valid, but %s", c.Primary, strings.Join(signs, ". "+
+				"Also, ")), true
 	case primary != nil && !primary.Healthy():
 		return health.New(c.Name, health.CausePrimaryUnhealthy,
 			"check the Patroni log on "+textutil.OrDefault(primary.Host, primary.Name),

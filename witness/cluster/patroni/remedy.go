@@ -60,10 +60,12 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")
 	case rulePromotable:
 		builder.AddStep(fmt.Sprintf("find out why no replica can acquire the leader key, and fix that. "+
-			"Or restart Patroni on the old primary %s:", c.Primary), hostName, restartPatroni)
+			"Or restart Patroni on the old primary %s, so that it can become primary again:", c.Primary), hostName,
+			restartPatroni)
 	case "candidate.connected":
 		builder.AddStep("fix the network between the witnesses and the hosts. "+
-			"Alternatively, power off the primary's host, but only if you are sure that "+c.Primary+
+			"Alternatively, power off "+hostName+" to let the failover continue, but only if you are sure "+
+			"that "+c.Primary+
 			" serves no clients:",
 			"",
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")

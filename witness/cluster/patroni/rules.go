@@ -160,7 +160,7 @@ func checkCanAcquireLeaderKey(view cluster.View, c *cluster.Cluster, m *cluster.
 		return errors.New(err.Msg)
 	}
 	if !registry.IsInClusterQuota([]byte(c.Spec.Prefix()+"leader")) && registry.KV.Size() > cluster.SharedQuota {
-		return errors.New("the witnesses' key-value store is full. " +
+		return errors.New("the witnesses' key-value store is full, so the leader key cannot be written. " +
 			"Delete unused etcd keys, or upgrade all witnesses to a version that gives each cluster its own quota")
 	}
 	lease, ok := registry.KV.Lease(m.Lease)
@@ -169,7 +169,7 @@ func checkCanAcquireLeaderKey(view cluster.View, c *cluster.Cluster, m *cluster.
 	}
 	if other := registry.OtherClusterOfLease(lease, c.Name); other != "" {
 		return errors.New("its etcd lease is also attached to the leader key of another " +
-			"cluster, " + other + ". Restart Patroni on that member")
+			"cluster, " + other + ". Restart Patroni on " + m.Name + " to get a new lease")
 	}
 	// If the member's lease has outlived the primary's lease by a full TTL, some client is renewing
 	// it. The permissions of the principal that created the lease then do not matter.

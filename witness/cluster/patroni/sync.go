@@ -43,7 +43,7 @@ func checkSyncSettings(settings eligibility.Settings) error {
 	case !settings.Sync && !settings.Quorum:
 		return errors.New("synchronous_mode is off")
 	case settings.Standby:
-		return errors.New("this is a Patroni standby cluster, and a standby cluster does not replicate synchronously")
+		return errors.New("this is a Patroni standby cluster, so commits do not wait for its replicas")
 	case settings.LocalCommit:
 		return errors.New("synchronous_commit is `local` or `off`, so commits do not wait for a standby")
 	}
@@ -66,7 +66,7 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	key := registry.KV.Get(c.Spec.Prefix() + "sync")
 	switch {
 	case c.Settings.Pause:
-		status.Reason = "the cluster is in maintenance mode"
+		status.Reason = "the cluster is in maintenance mode, so Patroni's list of synchronous standbys may be outdated"
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
 		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
@@ -76,7 +76,7 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
 			"The list of synchronous standbys in that key may be outdated"
 	case !canPromoteAny(registry, c, keys.Sync.Standbys):
-		status.Reason = "no synchronous standby can be promoted at the moment"
+		status.Reason = "none of the synchronous standbys is eligible for promotion at the moment"
 	default:
 		status.Available = true
 		status.Reason = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",

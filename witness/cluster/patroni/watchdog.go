@@ -108,20 +108,23 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, check that each host has a watchdog device. " +
 			"Only on hosts that have one, set `watchdog: &watchdog {mode: required}` and the tag `" +
-			eligibility.WatchdogTag + ": *watchdog` in patroni.yml, then restart Patroni"}}
+			eligibility.WatchdogTag + ": *watchdog` in patroni.yml, then restart Patroni. " +
+			"The tag shows the watchdog settings to the witnesses"}}
 		return status
 	}
 	switch {
 	case c.Settings.Pause:
 		status.Reason = "the cluster is paused, and Patroni disarms its watchdog during a pause"
 	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
-		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. Patroni has not renewed its lease "+
-			"since the member's role or watchdog settings changed",
+		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. "+
+			"The member's role or watchdog settings have changed, and the witnesses wait for Patroni to confirm the "+
+			"change by renewing its lease",
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
-		status.Reason = "the watchdog may not reset an isolated primary. With failsafe_mode, the primary stops only " +
-			"if it loses contact with a standby in Patroni's /failsafe key. That key lists no standby yet"
+		status.Reason = "the watchdog may not reset an isolated primary. With failsafe_mode, the primary keeps " +
+			"feeding its watchdog until it loses contact with a standby in Patroni's /failsafe key. " +
+			"That key lists no standby yet"
 	default:
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)

@@ -164,8 +164,8 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 		}
 		if err := checkCopy(slot.Name, report.Slots); err != nil {
 			out.Reason = fmt.Sprintf("on %s, %s", member, err)
-			out.Remedy = "If the slot is new, wait until it has been copied. " +
-				"Otherwise, check the logs of PostgreSQL and its cluster manager on " + member
+			out.Remedy = "A new slot needs time to synchronize. If the problem persists, check the logs of " +
+				"PostgreSQL and its cluster manager on " + member
 			if errors.Is(err, errLeftOver) {
 				out.Remedy = "Call pg_drop_replication_slot for this slot on " + member
 			}
@@ -181,7 +181,7 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 	switch {
 	case len(e.candidates) == 0:
 		out.Survives = api.SlotUnknown
-		out.Reason = "the cluster has no replica that can be promoted"
+		out.Reason = "there is no copy of the slot to check, because the cluster has no replica that can be promoted"
 	case len(unreported) > 0:
 		out.Survives = api.SlotUnknown
 		out.Reason = "there is no recent report about the copy of the slot on " + strings.Join(unreported, ", ")
@@ -201,15 +201,15 @@ func checkPermanentCopy(name string, onReplica []api.ReportedSlot) error {
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:
-		return errors.New(name + " is a temporary slot that Patroni did not create, and would be lost in a promotion")
+		return errors.New(name + " is a temporary slot instead of Patroni's permanent copy")
 	}
 	return nil
 }
 
 // errLeftOver follows the name of a slot that PostgreSQL never replaces with a synchronized copy.
-var errLeftOver = errors.New("is left over from when this member was primary. " +
+var errLeftOver = errors.New("is left over from when that member was primary. " +
 	"After a promotion, this outdated slot would send its consumer the same changes again. " +
-	"Drop the slot on this member, so that PostgreSQL can synchronize it from the current primary")
+	"PostgreSQL cannot synchronize the slot until the outdated one is dropped")
 
 // CheckSyncedCopy returns an error unless a replica's slots include a copy of the named failover
 // slot from which logical replication could continue after a promotion. Failover slots exist in
@@ -224,8 +224,8 @@ func CheckSyncedCopy(name string, onReplica []api.ReportedSlot) error {
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:
-		return errors.New(name + " is still temporary and would be lost in a promotion. Wait until the slot's " +
-			"consumer has read more changes from the primary")
+		return errors.New(name + " is still temporary and would be lost in a promotion. " +
+			"It becomes permanent after the slot's consumer has read more changes from the primary")
 	}
 	return nil
 }

@@ -22,7 +22,7 @@ func describeOutage(transition *api.Transition) string {
 	case transition.OutageUncertainty.Seconds() < 0.1:
 		return fmt.Sprintf("clients could not write for %s", formatSeconds(transition.Outage))
 	}
-	return fmt.Sprintf("clients could not write for %s (the outage may have been up to %s shorter)",
+	return fmt.Sprintf("clients could not write for %s (this measurement may be up to %s too high)",
 		formatSeconds(transition.Outage),
 		formatSeconds(transition.OutageUncertainty))
 }

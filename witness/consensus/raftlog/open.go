@@ -128,10 +128,18 @@ func newInUseError(path string) error {
 
 // explainOpenError wraps an error from opening the log with instructions for the operator. For a
 // damaged log, the instruction is to wipe the witness. Wiping cannot be undone, so it is not
-// recommended if the disk is only full or read-only, where no data is lost.
+// recommended if the witness only lacks a permission or a resource, because no data is lost then.
 func explainOpenError(path string, err error) error {
 	if isDiskFullOrReadOnly(err) {
 		return explainWriteError(filepath.Dir(path), err)
+	}
+	if errors.Is(err, fs.ErrPermission) {
+		return fmt.Errorf("cannot access the Raft log in %s. "+
+			"Make the user that runs witnessd the owner of all files in that directory. Cause: %w", path, err)
+	}
+	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM) {
+		return fmt.Errorf("cannot open the Raft log in %s. "+
+			"Raise the limit on open files or free some memory, and start the witness again. Cause: %w", path, err)
 	}
 	return fmt.Errorf("the Raft log in %s is damaged. "+
 		"Remove this witness from the witness cluster, empty its data directory, and join it under a new name. "+

@@ -60,9 +60,9 @@ func (m *Monitor) usableReading(s *witness.State, name string) (_ *reading, reas
 	case t == nil:
 		return nil, "the BMC cannot be read, because the host has no fence device with the driver `redfish`"
 	case s.Host(name).IsOff():
-		return nil, "the host is fenced"
+		return nil, "the hardware is not monitored while the host is fenced"
 	case s.DeviceTrust(name, t.device).WrongReason != "":
-		return nil, "fence device " + t.device + " seems to belong to another machine"
+		return nil, "fence device " + t.device + " seems to belong to another machine. Check the device's address"
 	case !slices.ContainsFunc(s.Host(name).FencePaths, func(p host.FencePath) bool { return isReadyPath(p, t) }):
 		return nil, "fence device " + t.device + " has not passed its check. Run `witnessctl fence test " + name + "`"
 	case r == nil:

@@ -160,7 +160,8 @@ func evaluateDeviceState(cfg *witness.Config, step host.FenceStep, state *fencin
 		out.Errors = append(out.Errors, state.Error)
 	case state.Reading.State == fencing.PowerUnknown || state.Reading.State == "":
 		out.Errors = append(out.Errors,
-			fmt.Sprintf("the device reports the unknown power state %q. It would be unable to confirm a power-off",
+			fmt.Sprintf("the power state is unknown, so the device would be unable to confirm a power-off. Status "+
+				"details: %q",
 				state.Reading.Raw))
 	}
 	out.Ready = len(out.Errors) == 0

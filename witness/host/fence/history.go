@@ -126,10 +126,10 @@ func unfinishedStopReports(s *witness.State, spec *host.Host, devices []fencing.
 func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string {
 	for i := range devices {
 		if places := devices[i].UnfinishedStop; places != "" {
-			return fmt.Sprintf(" Quorate could not confirm that a power-off finished on %s. "+
+			return fmt.Sprintf(" Quorate could not confirm that an attempt to stop the VM finished on %s. "+
 				"The VM may still write data even if the hypervisor lists it as off. "+
-				"Check on the hypervisor that the VM's process has exited, and then run "+
-				"`witnessctl fence confirm-off %s`.", places, name)
+				"Check on the hypervisor that the VM's process has exited, and then run `witnessctl fence "+
+				"confirm-off %s`.", places, name)
 		}
 	}
 	return ""

@@ -46,8 +46,8 @@ func checkReportedHostName(cfg *witness.Config, device string, state *fencing.De
 		return nil
 	}
 	return fmt.Errorf("the device controls a machine called %q, "+misnamedMarker+
-		" (%s). Correct the device's address or the host's `fence` list. If the device is correct but reports an "+
-		"outdated name, set `hostname: %s` for the device in Quorate's configuration",
+		" (%s). Correct the device's address or the host's `fence` list. "+
+		"If it is the right machine with an outdated name, set `hostname: %s` for the device in Quorate",
 		state.Readiness.HostName, other, state.Readiness.HostName)
 }
 
@@ -60,8 +60,8 @@ func checkNotOtherHypervisor(cfg *witness.Config, device *host.Device, reported 
 		return nil
 	}
 	return fmt.Errorf("the fence device of hypervisor %[1]s controls a machine called %[2]q, "+misnamedMarker+
-		". Correct the device's address. If the device is correct but reports an outdated name, "+
-		"set `hostname: %[2]s` for the device in Quorate's configuration",
+		". Correct the device's address. If it is the right machine with an outdated name, "+
+		"set `hostname: %[2]s` for the device in Quorate",
 		device.Hypervisor, reported)
 }
 

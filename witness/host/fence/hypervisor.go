@@ -63,7 +63,7 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	case isOff:
 		return g.checkOnlyOn(ctx, hypervisor)
 	case g.fencer.View == nil || g.fencer.Liveness == nil:
-		return errors.New("this witness cannot check whether the other guests of the hypervisor are running")
+		return errors.New("this witness cannot rule out that the hypervisor still runs other VMs")
 	case g.fencer.View().State.LevelHasWrongDevice(g.spec.Name, level):
 		return fmt.Errorf("a fence device of hypervisor %s seems to control another machine", hypervisor)
 	}
@@ -83,7 +83,8 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	// To an overloaded witness, a working hypervisor and its guests can seem to be down.
 	if g.fencer.ShortageSince != nil {
 		if shortage := g.fencer.ShortageSince(began); shortage != "" {
-			return fmt.Errorf("this witness could not verify that hypervisor %s is down (%s)", hypervisor, shortage)
+			return fmt.Errorf("this witness was too overloaded to check whether hypervisor %s still runs other VMs "+
+				"(%s)", hypervisor, shortage)
 		}
 	}
 	if err := g.checkContactsLost(hypervisor); err != nil {
@@ -99,7 +100,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("hypervisor %s may still be up, or the VM %s may be running on another hypervisor",
+		return fmt.Errorf("hypervisor %s may still be up and running other VMs, or the VM %s may be running on "+
+			"another hypervisor",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",
@@ -125,9 +127,11 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 	case state.Location.Hypervisor != hypervisor:
 		return fmt.Errorf("the last device check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
 	case state.IsOff() && state.FencedIndex > g.action.Index:
-		return fmt.Errorf("%s has been confirmed off in the meantime", g.spec.Name)
+		return fmt.Errorf("this attempt is obsolete, because %s has been confirmed off separately in the "+
+			"meantime", g.spec.Name)
 	case g.action.Request == 0 && isReplaced && !isAwaited:
-		return fmt.Errorf("the failover does not need a power-off of hypervisor %s", hypervisor)
+		return fmt.Errorf("the failover is no longer waiting for fencing, so it does not need a power-off of "+
+			"hypervisor %s", hypervisor)
 	case v.State.Registry.WitnessLocation(v.Self()).Hypervisor == hypervisor:
 		return fmt.Errorf("witness %s runs on hypervisor %s itself", v.Self(), hypervisor)
 	case lost.LosesQuorum(v.Presence):

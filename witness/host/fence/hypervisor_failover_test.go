@@ -107,7 +107,7 @@ func TestHypervisorStaysOnWhileAnotherWitnessReachesIt(t *testing.T) {
 
 		res := p.executePowerOff(t, p.fencer)
 		must.Equal(t, p.commands(), "")
-		must.Contain(t, res.Reason, "hypervisor kvm1 was not powered off. Witness w2")
+		must.Contain(t, res.Reason, "hypervisor kvm1 may be unnecessary. Witness w2")
 		must.Equal(t, p.awaitPowerOff(t).Executor, "w2")
 		must.Equal(t, p.executePowerOff(t, w2).Outcome, cluster.OutcomeConfirmed)
 		must.Equal(t, p.commands(), "")

@@ -39,7 +39,7 @@ func describeHypervisorCommands(cfg *witness.Config, spec *host.Host, devices []
 	return text + "Quorate never powers a hypervisor on, so start it yourself after the repair."
 }
 
-// describeStoppedHypervisor returns sentences for the start of the reason of a failed power-on, if
+// describeStoppedHypervisor returns the reason of a failed power-on, if
 // the hypervisor on which the host was last seen reads Off now. Otherwise it returns "".
 func (f *Fencer) describeStoppedHypervisor(ctx context.Context, s *witness.State, hostName string) string {
 	hypervisor := s.HostLocation(hostName).Hypervisor
@@ -52,6 +52,6 @@ func (f *Fencer) describeStoppedHypervisor(ctx context.Context, s *witness.State
 		return ""
 	}
 	return fmt.Sprintf("%[1]s cannot start, because its hypervisor %[2]s is powered off. "+
-		"Quorate never powers a hypervisor on. Start %[2]s yourself, and then power %[1]s on again. ",
+		"Quorate never powers a hypervisor on. Start %[2]s yourself, and then power %[1]s on again.",
 		hostName, hypervisor)
 }

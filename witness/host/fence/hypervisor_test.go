@@ -224,7 +224,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"the executor is overloaded", func(_ *testing.T, p *platform) {
 			p.fencer.ShortageSince = func(time.Time) string { return "too many open files" }
 			p.crash("kvm1")
-		}, "", "could not verify that hypervisor kvm1 is down"},
+		}, "", "too overloaded to check whether hypervisor kvm1"},
 		{"the VM becomes silent before the command", func(_ *testing.T, p *platform) {
 			p.unreachable["kvm1"] = true
 			time.AfterFunc(time.Millisecond, func() {
@@ -255,7 +255,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 				return v
 			}
 			p.crash("kvm1")
-		}, "", "confirmed off in the meantime"},
+		}, "", "confirmed off separately in the meantime"},
 		{"the executor runs on the hypervisor", func(t *testing.T, p *platform) {
 			p.reportLocation(t, "w1", "", "kvm1")
 			p.crash("kvm1")

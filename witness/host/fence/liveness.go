@@ -154,7 +154,8 @@ func describeWrongDevices(cfg *witness.Config, devices []string) string {
 // describeDevice returns the name of a device with the outlets or the machine that it switches.
 func describeDevice(cfg *witness.Config, name string) string {
 	if d := cfg.Device(name); d != nil && len(d.PowerTargets()) > 0 {
-		return name + " (" + strings.Join(d.PowerTargets(), ", ") + ")"
+		targets := strings.Join(d.PowerTargets(), ", ")
+		return name + " (" + strings.Replace(targets, "machine of ", "at ", 1) + ")"
 	}
 	return name
 }

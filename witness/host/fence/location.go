@@ -113,7 +113,8 @@ func (c *Checker) findRunningVMs(
 	defer func() { _ = opened.Close(ctx) }() // A session that stays open times out on the platform.
 	finder, ok := opened.(fencing.VMFinder)
 	if !ok {
-		return nil, errors.New("the device cannot be used")
+		return nil, errors.New("cannot search the device's virtualization platform for this witness's VM. " +
+			"Check the device with `witnessctl fence test HOST`")
 	}
 	found, err := finder.FindVMs(ctx, fencing.VMQuery{MACs: macs})
 	for _, vm := range found {

@@ -68,7 +68,7 @@ func (f *Fencer) Execute(
 	if spec == nil {
 		return cluster.ActionResult{
 			Outcome: cluster.OutcomeRefused, EvidenceKind: host.EvidenceUnknown,
-			Reason: "host " + action.Host + " is no longer configured",
+			Reason: "host " + action.Host + " is no longer configured, so the action was canceled",
 		}
 	}
 	if spec.HasOnlyStorageDevice(s.Config) && action.Kind == cluster.ActionFenceOff && !action.AllowStorage {
@@ -109,7 +109,9 @@ func (f *Fencer) Execute(
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, opened, f.Timing)
 		if res.Outcome != fencing.Confirmed {
-			res.Reason = f.describeStoppedHypervisor(ctx, s, action.Host) + res.Reason
+			if advice := f.describeStoppedHypervisor(ctx, s, action.Host); advice != "" {
+				res.Reason = advice + " Details: " + res.Reason
+			}
 		}
 	default:
 		return cluster.ActionResult{
@@ -129,7 +131,8 @@ func (f *Fencer) Execute(
 	if err != nil {
 		return cluster.ActionResult{
 			Outcome: cluster.OutcomeUnknown, EvidenceKind: host.EvidenceUnknown,
-			Reason: fmt.Sprintf("cannot encode the fencing evidence: %v", err),
+			Reason: fmt.Sprintf("the result is unknown because of an internal error. "+
+				"Treat the host as running, and report this bug. Cause: %v", err),
 		}
 	}
 	out := cluster.ActionResult{
@@ -347,7 +350,8 @@ func (w *livenessWatch) verifyPowerOff(
 		out.Outcome = cluster.OutcomeUnknown
 		out.EvidenceKind = host.EvidenceUnknown
 		out.Reason = fmt.Sprintf("%s may still be running, although its fence device reports Off. "+
-			"This witness could not verify that the host has stopped responding (%s). Treat the host as running",
+			"This witness was too overloaded to verify that the host has stopped responding (%s). "+
+			"Treat the host as running",
 			spec.Name, w.shortageSince(began))
 	default:
 		for _, device := range switched {

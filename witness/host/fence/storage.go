@@ -38,10 +38,10 @@ func describeSkippedStorage(cfg *witness.Config, action *cluster.Action) string 
 	case action.AllowStorage || cfg.Host(action.Host).StorageDevice(cfg) == nil:
 		return ""
 	case action.Request != 0:
-		return " The Ceph device was not used. Ceph fencing requires `--allow-storage`, " +
-			"and the host must not run an active primary."
+		return " The host was not added to the Ceph blocklist. To blocklist a host that runs no active primary, use " +
+			"`--allow-storage`."
 	}
-	return " The Ceph device will be used when the lease of every primary on the host has run out."
+	return " Quorate will block the host's access to Ceph once every primary on the host has lost its lease."
 }
 
 // unblockStorage removes a host from the blocklist. opened must have only the storage fence device.

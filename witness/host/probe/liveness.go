@@ -149,7 +149,7 @@ func (l *LivenessProber) findSignOfLife(ctx context.Context, host string, after 
 			for _, text := range spec.Addresses {
 				addr, err := netip.ParseAddr(text)
 				if err == nil && l.Sockets.LastReceived(addr.Unmap(), time.Time{}).After(after) {
-					reportSign("keeping its connection from " + text + " active")
+					reportSign("sending packets from its address " + text)
 				}
 			}
 			if l.Renewals.lastRenewal(host).at.After(after) {

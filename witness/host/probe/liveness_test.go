@@ -70,7 +70,7 @@ func TestActiveConnectionIsASignOfLife(t *testing.T) {
 	asked := time.Now()
 	must.Get(client.Write([]byte("renew")))(t)
 	sign := w1.SignOfLifeSince(t.Context(), "h1", asked, 10*time.Second)
-	if !strings.Contains(sign, "responds to w2 by keeping its connection from 127.0.0.7") {
+	if !strings.Contains(sign, "responds to w2 by sending packets from its address 127.0.0.7") {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}
 	_ = client.Close()

@@ -161,7 +161,7 @@ func (r *Reporter) strandedSession(s *witness.State, name string) finding {
 			return finding{}
 		}
 	}
-	detail := "it was connected to witness " + witnesses[0] + ", which is unreachable too"
+	detail := "the host was connected to witness " + witnesses[0] + ", which is unreachable too"
 	return finding{known: true, down: true, since: r.reach[name].since, detail: detail}
 }
 

@@ -60,7 +60,7 @@ func (v *EventReporter) reportEvents(ctx context.Context) bool {
 		}
 		if err != nil {
 			v.Log.Error(
-				"cannot read the report of an upgrade or settings change, so it will be missing from the audit log",
+				"an upgrade or settings change will be missing from the audit log. Its event file is unreadable",
 				"file", file, "err", err,
 			)
 		} else {
@@ -92,7 +92,8 @@ func (v *EventReporter) reportEvents(ctx context.Context) bool {
 			}
 		}
 		if err := errors.Join(os.Remove(file), atomicfile.SyncDir(v.Dir)); err != nil {
-			v.Log.Error("cannot delete the report of an upgrade or settings change, so the change may be logged twice",
+			v.Log.Error("an upgrade or settings change may be logged twice. "+
+				"Its event file cannot be removed from the queue",
 				"err", err)
 			return false
 		}

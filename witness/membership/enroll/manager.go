@@ -282,7 +282,8 @@ func (k *CertManager) loadCA() (*pki.CA, string, error) {
 	if err != nil {
 		return nil, "", &entry.Error{
 			Code: entry.CodeNoQuorum,
-			Msg: "this witness cannot use the CA key yet. Use another witness, or try again in a minute. Cause: " +
+			Msg: "this witness cannot decrypt the CA key. Use another witness. " +
+				"If this witness has just joined, you can also try again in a minute. Cause: " +
 				err.Error(),
 		}
 	}

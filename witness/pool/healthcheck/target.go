@@ -63,7 +63,7 @@ func (j *checkJob) checkOnce(ctx context.Context, dial dialer) error {
 			})
 		})
 	}
-	err := errors.New("the target has no address")
+	err := errors.New("no address is configured for the target")
 	for range j.addresses {
 		if err = <-results; err == nil {
 			return nil // Canceling ctx ends the other checks.

@@ -57,7 +57,8 @@ func ParseAddresses(errs *options.Errors, setting string) []string {
 func ParseNames(errs *options.Errors, key, setting string) []string {
 	list := options.SplitList(setting)
 	if len(list) == 0 {
-		errs.Add("%s: is required. Separate multiple names with commas", key)
+		errs.Add("%s: is required. Set it to one or more names from the proxy's configuration, separated by "+
+			"commas", key)
 	}
 	for _, name := range list {
 		if !IsSafeName(name) {

@@ -87,8 +87,8 @@ func (tx Tx) applySchedule(c Schedule) {
 		return
 	}
 	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Outcome) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: a drill that did not start cannot have "+
-			"the result %s. Report this bug",
+		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: a drill that did not start cannot be recorded as "+
+			"%q. Report this bug",
 			textutil.TruncateName(c.Outcome))
 		return
 	}
@@ -156,9 +156,11 @@ func (tx Tx) applyStart(c Start) {
 	}
 	isDrillExecution := execution.Mode == recovery.ModeDrill && execution.IdempotencyKey == ""
 	switch busyErr := state.checkIdle(); {
-	case spec == nil || !isDrillExecution || c.Start.Timeout <= 0:
+	case spec == nil:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot start the drill, because it is not configured")
+	case !isDrillExecution || c.Start.Timeout <= 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot start the drill. The request must name a configured drill and have a timeout")
+			"internal error: the request to start the drill is malformed. Report this bug")
 	case busyErr != nil:
 		tx.Err = entry.Refusedf(RuleBusy, "the drill cannot start, because %s", busyErr)
 	case execution.Fault != nil:

@@ -265,13 +265,13 @@ func (s *Spec) buildSteps(cfg Config, subject string) []recovery.StepSpec {
 			{
 				ID:      StepServe,
 				Kind:    recovery.StepDrill,
-				Message: "check that the other witnesses keep working without " + subject,
+				Message: "the drill checks that the other witnesses keep working without " + subject,
 				Timeout: longTimeout,
 			},
 			{
 				ID:      stepReturn,
 				Kind:    recovery.StepDrill,
-				Message: "witness " + subject + " comes back online automatically",
+				Message: "the drill brings witness " + subject + " back online",
 				Timeout: longTimeout,
 			},
 		}
@@ -293,7 +293,7 @@ func (s *Spec) buildSteps(cfg Config, subject string) []recovery.StepSpec {
 		{
 			ID:      recovery.AlertAckStepID,
 			Kind:    recovery.StepApprove,
-			Message: "an operator acknowledges the test alert",
+			Message: "an operator must acknowledge the test alert",
 			Timeout: timeout - timeout/10,
 		},
 	}

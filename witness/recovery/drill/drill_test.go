@@ -209,7 +209,7 @@ func TestValidateReturnsAllErrors(t *testing.T) {
   - {name: d, kind: restore, cluster: db}
   - {name: e, kind: alert, cluster: db, host: scratch}`),
 		"drills[0].kind", "drills[0].interval", "drills[0].windows[0]", "drills[1].name", "drills[1].to",
-		"drills[1].timeout", "no effect without `interval`", "host of one of these members",
+		"drills[1].timeout", "no effect without `interval`", "`host` that runs a member of",
 		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].announce_before",
 		"a `duration` between 10s", "scratch directory", "drills[5].host")
 	must.Equal(t, newWorld(t, "").apply(drill.AddNote{Note: drill.Note{Kind: drill.NoteObjective}}).Code,

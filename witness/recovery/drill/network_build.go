@@ -191,7 +191,7 @@ func (b *networkStepBuilder) addRecovery(name string, needs []string) {
 		ID:      stepPrefixReturn + name,
 		Kind:    recovery.StepDrill,
 		Cluster: name,
-		Message: "wait until the affected replicas of " + name + " have caught up with the primary",
+		Message: "wait until the replicas of " + name + " have caught up after the drill's network fault",
 		Timeout: b.longTimeout(),
 	})
 	// Patroni can report a running replica that receives no WAL, so the database is checked too.

@@ -107,8 +107,8 @@ func checkNonProduction(cfg Config, tested []string) error {
 	}
 	unused := slices.DeleteFunc(clusters, func(name string) bool { return len(graph.ServicesOf(name)) > 0 })
 	if len(unused) > 0 {
-		return fmt.Errorf("it could affect clusters that belong to no service (%s). Quorate treats such clusters as "+
-			"production. If these are test clusters, add them to a service with `environment: non-production`",
+		return fmt.Errorf("it could affect production. These clusters belong to no service, so they count as "+
+			"production: %s. If these are test clusters, add them to a service with `environment: non-production`",
 			textutil.JoinFirst(unused, 5))
 	}
 	return nil
@@ -132,8 +132,8 @@ func (s *Spec) checkFaultHosts(cfg Config, hosts []string) error {
 	for _, name := range clustersOnHosts(cfg.ServiceGraph(), hosts) {
 		switch c := cfg.Cluster(name); {
 		case !cfg.Traits(c).SinglePrimary:
-			return fmt.Errorf("it would affect the Pacemaker cluster %q, and network drills do not support "+
-				"Pacemaker", name)
+			return fmt.Errorf("it would affect the Pacemaker cluster %q. Drills that inject network faults do not "+
+				"support Pacemaker. Choose a cluster or site without Pacemaker nodes", name)
 		case s.Kind == KindPartition && !slices.ContainsFunc(c.Members, isOutside):
 			return fmt.Errorf("it would isolate all members of cluster %q, so no member could take over", name)
 		}

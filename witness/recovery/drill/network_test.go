@@ -216,7 +216,7 @@ drills: [{name: d, DRILL}]`
 		{"SHOP_NEEDS", "cluster:far", production},
 		{"CLUSTER_NEEDS", "test", production},
 		{"HOST_NEEDS", "service:staging", production},
-		{"STAGING_NEEDS", "", "clusters that belong to no service (far)"},
+		{"STAGING_NEEDS", "", "so they count as production: far"},
 		{"DRILL", "kind: partition, cluster: far, site: south", `isolate all members of cluster "far"`},
 		{"DRILL", "kind: partition, site: empty", "would test nothing"},
 		{"DRILL", "kind: partition", "a cluster, a site or both"},

@@ -164,7 +164,7 @@ func (v View) buildSchedule(spec *Spec, old *Occurrence, due int64, outcome, rea
 			outcome = Missed
 		}
 		if reason == "" {
-			reason = fmt.Sprintf("the drill needs a free time window of %s, and there is none in the next year. "+
+			reason = fmt.Sprintf("the drill needs %s, but no allowed window in the next year is that long. "+
 				"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes",
 				spec.reservedTime())
 		}

@@ -83,7 +83,7 @@ type Result struct {
 	Outcome     string          `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	Reason      message.Message `json:"reason,omitzero"`
 	ScheduledAt int64           `json:"planned,omitempty" doc:"scheduled time in Unix milliseconds; absent for a manual run"`
-	Wall        int64           `json:"wall" doc:"time at which the drill started or was abandoned, in Unix milliseconds"`
+	Wall        int64           `json:"wall" doc:"start time of the drill in Unix milliseconds; for a drill that never started, the time at which this result was recorded"`
 	// Repeats is the number of earlier dry runs in the same month that had the same result and are
 	// not stored separately.
 	Repeats int `json:"repeats,omitempty"`

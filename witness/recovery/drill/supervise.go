@@ -43,7 +43,8 @@ func (v View) superviseRunningDrill() entry.Command {
 		return recovery.Abort{
 			Execution: e.ID,
 			By:        SchedulerActor,
-			Reason:    "the configuration has changed, and the network fault could now affect a production service",
+			Reason: "the configuration has changed, and the drill's injected network fault could now affect a " +
+				"production service",
 		}
 	}
 	step := findRunningDrillStep(e)
@@ -173,7 +174,7 @@ const settleTime = 30 * time.Second
 func (v View) checkClustersHealthy() error {
 	for name := range v.DrillState.clusters.Clusters() {
 		if h := v.Health(name); !h.Status.OK() && h.Cause != health.CauseQuorumAtRisk {
-			return fmt.Errorf("the health status of %s became %s: %s", name, h.Status, h.Reason)
+			return fmt.Errorf("the health status of %s became %q (%s)", name, h.Status, h.Reason)
 		}
 	}
 	return nil
@@ -206,7 +207,7 @@ func (v View) checkNoRealFailure(run *Run, e *recovery.Execution) error {
 			continue
 		}
 		if h := v.Health(name); h.Status.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
-			return fmt.Errorf("the health status of %s became %s: %s", name, h.Status, h.Reason)
+			return fmt.Errorf("the health status of %s became %q (%s)", name, h.Status, h.Reason)
 		}
 		if c.Traits().SinglePrimary && c.PrimarySince > run.Since {
 			return fmt.Errorf("the primary of %s changed to %s", name, c.Primary)

@@ -158,24 +158,25 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		if plan != nil && slices.ContainsFunc(plan.Steps, failsOverInDrill) {
 			s.addUnmetRequirement(v, path,
 				"a plan that does not power off a primary. "+
-					"Add `when: [failover]` to the plan's failover steps, so that drills skip them")
+					"The plan has a step with `kind: failover`, which would do so. Add `when: [failover]` to that "+
+					"step, so that drills skip it")
 		}
 	case KindFenceTest:
 		clusterSpec := cfg.Cluster(s.Cluster)
 		if clusterSpec == nil {
 			return // validateSettings reports the missing cluster.
 		}
-		isHostOutsideCluster := s.Host != "" && clusterSpec.MemberOn(s.Host) == nil
-		if len(clusterSpec.Members) < 2 || isHostOutsideCluster {
-			s.addUnmetRequirement(v, path,
-				"a cluster with at least two members. If `host` is set, it must be the host of one of these members")
+		if len(clusterSpec.Members) < 2 {
+			s.addUnmetRequirement(v, path, "a cluster with at least two members")
+		} else if s.Host != "" && clusterSpec.MemberOn(s.Host) == nil {
+			s.addUnmetRequirement(v, path, "a `host` that runs a member of cluster "+s.Cluster)
 		}
 	case KindWitnessLoss:
 		if duration := s.effectiveDuration(); duration < minOfflineTime || duration > time.Hour {
 			s.addUnmetRequirement(v, path, fmt.Sprintf("a `duration` between %s and 1h", minOfflineTime))
 		}
 		if s.Witness != "" && !textutil.IsValidName(s.Witness) {
-			s.addUnmetRequirement(v, path, "a valid witness name")
+			s.addUnmetRequirement(v, path, fmt.Sprintf("a valid witness name in `witness`, not %q", s.Witness))
 		}
 	case KindRestore:
 		if s.Host == "" {

@@ -155,9 +155,10 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "some clients could stay connected to the former primary. HAProxy's stats socket cannot " +
-	"close sessions that were opened before an HAProxy reload. Set this endpoint's `address` to HAProxy's master " +
-	"CLI, or add a pgbouncer endpoint for the poolers behind HAProxy. See docs/guides/connection-draining.md"
+const oldSessionsWarning = "some clients could stay connected to the former primary. Quorate uses HAProxy's stats " +
+	"socket, which cannot close older sessions if HAProxy has been reloaded. Set `address` of the haproxy endpoint " +
+	"to HAProxy's master CLI. If HAProxy forwards to PgBouncer, you can add a pgbouncer endpoint instead. See " +
+	"docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process
 // on a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.
@@ -251,7 +252,8 @@ func (j *job) beginDrain(ctx context.Context) (string, error) {
 	servers, err := j.listServers(ctx, j.api)
 	servers = filterServers(servers, isDrainable)
 	if err != nil || len(servers) == 0 {
-		return "needs no drain, because it has no active server for the primary", err
+		return "has nothing to drain. Its server entry for the primary is in maintenance or missing. If you did not " +
+			"expect that, check the backend", err
 	}
 	for _, s := range servers {
 		if err := j.api.runCommands(ctx, "set server "+s.String()+" state drain"); err != nil {
@@ -323,7 +325,7 @@ func (j *job) endDrain(ctx context.Context) (string, error) {
 	for _, backend := range j.backends {
 		servesPrimary := func(s server) bool { return s.backend == backend && s.usable && j.isPrimary(s) }
 		if !slices.ContainsFunc(servers, servesPrimary) {
-			return "", fmt.Errorf("no server in backend %s sends clients to %s. "+
+			return "", fmt.Errorf("backend %s has no usable server entry for %s. "+
 				"Run `show servers state` on HAProxy's stats socket to see why", backend, primary)
 		}
 	}

@@ -102,8 +102,8 @@ func (s *session) checkGrants(ctx context.Context) error {
 		}
 		// Only the privilege is quoted, because the grant also contains the password hash.
 		if match := ignoresReadOnly.FindStringSubmatch(grant); match != nil {
-			return fmt.Errorf("%w. Revoke the privilege %s from Quorate's account. "+
-				"With that privilege, Quorate could write to a replica despite read_only",
+			return fmt.Errorf("%w. Quorate's account has the privilege %s, so it could write to a replica despite "+
+				"read_only. Revoke that privilege",
 				synthetic.ErrSetup, match[1])
 		}
 	}
@@ -198,7 +198,8 @@ type limitedConn struct {
 
 func (c *limitedConn) Read(p []byte) (int, error) {
 	if c.remaining <= 0 {
-		return 0, errors.New("the server sent too much data. Check that the address belongs to a MariaDB server")
+		return 0, errors.New("the server sent too much data for a MariaDB response. " +
+			"Check that the address belongs to a MariaDB server")
 	}
 	n, err := c.Conn.Read(p)
 	c.remaining -= n

@@ -50,18 +50,18 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	}
 	text := "is ready to pause clients"
 	if !hasPausable {
-		text = "does not need to be paused, because it connects only to its own " +
-			"host's member " + j.ownerOf(j.processes[0]).Member
+		text = "does not need to be paused, because it never switches to another server. " +
+			"It connects only to the local member " + j.ownerOf(j.processes[0]).Member
 	}
 	if n := len(j.processes); n > 1 {
 		text += fmt.Sprintf(" (%d processes)", n)
 	}
 	if localClients > 0 {
-		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler",
+		text += fmt.Sprintf(". After the primary changes, %s will have to reconnect to the new primary's pooler",
 			textutil.FormatCount(localClients, "client"))
 	}
 	if sessionClients > 0 {
-		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect when the primary changes",
+		text += fmt.Sprintf(". Note that %s in session pooling mode will have to reconnect when the primary changes",
 			textutil.FormatCount(sessionClients, "client"))
 	}
 	return text, nil

@@ -121,8 +121,8 @@ func (in *instance) discoverProcesses(ctx context.Context, maxAge time.Duration,
 		}
 		logins += size
 		if logins > maxLogins {
-			return drain.PermanentError("cannot count the PgBouncer processes at this address, so some might not be " +
-				"paused. Set the endpoint's `address` to PgBouncer itself, not to a load balancer")
+			return drain.PermanentError("cannot find all PgBouncer processes at this address, so some might not be " +
+				"paused. If the endpoint's `address` is a load balancer, set it to PgBouncer itself")
 		}
 		if err := in.addSessions(ctx, size, spares); err != nil {
 			return err

@@ -34,8 +34,8 @@ func (j *job) beginDrain(ctx context.Context) (string, error) {
 		sparesNeeded = max(sparesNeeded, len(slices.DeleteFunc(databases, isPaused)))
 	}
 	if !hasPausable {
-		return "does not need to be paused, because it connects only to its own " +
-			"host's member " + j.ownerOf(j.processes[0]).Member, nil
+		return "does not need to be paused, because it never switches to another server. " +
+			"It connects only to the local member " + j.ownerOf(j.processes[0]).Member, nil
 	}
 	// All logins come before the first PAUSE, which may block them.
 	if err := j.discoverProcesses(ctx, discoveryValidity, sparesNeeded); err != nil {

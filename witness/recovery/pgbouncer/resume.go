@@ -120,7 +120,7 @@ func (j *job) resumeProcess(ctx context.Context, p *process) error {
 		}
 		if err != nil {
 			return fmt.Errorf("the automatic resume failed, so clients may still be paused. "+
-				"Run `RESUME %s` manually in each PgBouncer process. Cause: %w",
+				"Run `RESUME %s` manually in each PgBouncer process. Last error: %w",
 				j.databases[0], err)
 		}
 	}
@@ -240,8 +240,8 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
-			text = fmt.Sprintf("has resumed its clients, and appears to send them to the primary %s. "+
-				"Verify the route manually. Reason: %v",
+			text = fmt.Sprintf("has resumed its clients. Connect through PgBouncer to check that they reach the "+
+				"primary %s. Quorate tried, but %v",
 				j.step.Primary.Member, err)
 			continue
 		}
@@ -381,7 +381,7 @@ func isBlocked(pool row, servers []row) bool {
 }
 
 // errCannotProbe marks errors that prevent a test connection but do not show a wrong route.
-var errCannotProbe = errors.New("a test connection could not confirm the route to the primary")
+var errCannotProbe = errors.New("the test connection failed")
 
 // probeResult is what a test client has learned about the PostgreSQL behind a database.
 type probeResult struct {

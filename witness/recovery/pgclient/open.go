@@ -128,7 +128,7 @@ func startTLS(ctx context.Context, raw net.Conn, config Config) (stream net.Conn
 	}
 	switch {
 	case reply[0] == 'N' && config.TLS.Required:
-		return nil, false, errors.New("the server does not offer TLS, which the endpoint requires. " +
+		return nil, false, errors.New("the server does not offer TLS, which Quorate's endpoint settings require. " +
 			"Set `ssl = on` on the server")
 	case reply[0] == 'N':
 		return raw, false, nil

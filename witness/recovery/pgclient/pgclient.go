@@ -84,7 +84,8 @@ func (c *Conn) Query(ctx context.Context, sql string) (Result, error) {
 		}
 		size++
 		if size > maxResponse {
-			return errors.New("the server sent more data than Quorate can read")
+			return errors.New("the server sent an unexpectedly large query result. " +
+				"Check that the address belongs to the right PostgreSQL server")
 		}
 		result.Columns = columns
 		result.Rows = append(result.Rows, row)

@@ -66,7 +66,7 @@ func (j *job) runCheck(ctx context.Context) {
 		}
 		j.addSummaryFinding(rulePrimary, verdict,
 			"cannot estimate the data loss, because witness %s could not query a primary. "+
-				"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Cause: %v",
+				"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Query error: %v",
 			j.client.Node.Name(), j.client.Cluster, cmp.Or(members.primaryErr, errNoPrimary))
 		return
 	case !members.primaryAlive:
@@ -81,7 +81,8 @@ func (j *job) runCheck(ctx context.Context) {
 	}
 	target := members.otherMember(targetName)
 	if target == nil {
-		j.summary = append(j.summary, "no replica was checked. Either the target is already the primary, "+
+		j.summary = append(j.summary, "no replica was checked, because there is none to promote. "+
+			"Either the target is already the primary, "+
 			"or the cluster has no other member")
 		return
 	}
@@ -92,7 +93,7 @@ func (j *job) runCheck(ctx context.Context) {
 	j.targetLag = &lag // Through this pointer, the outcome also gets the update below.
 	if lag.IneligibleReason != "" {
 		j.addSummaryFinding(ruleEligible, health.No,
-			"cannot promote %s, because %s. Fix this member, or choose another member to promote",
+			"cannot promote %s, because %s. Make %[1]s a healthy replica, or choose another member to promote",
 			target.Member, lag.IneligibleReason)
 		return
 	}
@@ -127,8 +128,9 @@ func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server
 		}
 		unreplayed := standby.Position - min(standby.Replayed, standby.Position)
 		j.addFinding(ruleDelayed, failVerdict,
-			"%s %s. A promotion would first replay the remaining %d bytes of WAL, including any mistake such as a "+
-				"dropped table. To recover to an earlier time instead, start the replica with `recovery_target_time` "+
+			"%s %s. A promotion would first replay the remaining %d bytes of WAL. "+
+				"If replay was held back to keep out a mistake, such as a dropped table, that mistake would be "+
+				"replayed too. To recover to an earlier time instead, start the replica with `recovery_target_time` "+
 				"and `recovery_target_action = promote`",
 			standby.Member, cause, unreplayed)
 	}
@@ -218,7 +220,8 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 	case planned:
 		riskText = "It is asynchronous. The switchover loses no data unless the primary fails before it completes"
 	default:
-		riskText = "It may be asynchronous, so a promotion would lose any writes that it has not received"
+		riskText = "It is not confirmed to be synchronous, so a promotion would lose any writes that it has not " +
+			"received"
 	}
 	summary := lagText + ". " + riskText
 	switch {

@@ -75,8 +75,8 @@ func checkNotDiverged(s, primary *server) error {
 		return nil
 	}
 	extraBytes := max(replayed.Position, at.Position) - at.Position
-	return fmt.Errorf("it diverged from %s at WAL position %s on timeline %d. It has %d bytes of WAL that %[1]s "+
-		"lacks. It is now at WAL position %[5]s on its current timeline %[6]d",
+	return fmt.Errorf("it diverged from %s at WAL position %s on timeline %d. "+
+		"It went on to position %[5]s on timeline %[6]d, with %[4]d bytes of WAL that %[1]s lacks",
 		primary.Member, formatLSN(at.Position), at.Timeline, extraBytes, formatLSN(replayed.Position), s.Timeline)
 }
 

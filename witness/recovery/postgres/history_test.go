@@ -32,19 +32,25 @@ func TestFork(t *testing.T) {
 		{server{Timeline: 2, History: timeline2History, Replayed: 0x200}, ""},
 		// It has only just followed the primary.
 		{server{Member: "pg2", Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8}, ""},
-		{server{Timeline: 1, Replayed: 0x110}, "position 0/100 on timeline 1. It has 16 bytes"},
+		{
+			server{Timeline: 1, Replayed: 0x110},
+			"position 0/100 on timeline 1. It went on to position 0/110 on timeline 1, with 16 bytes",
+		},
 		{
 			server{Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8},
-			"position 1/0 on timeline 2. It has 8 bytes",
+			"position 1/0 on timeline 2. It went on to position 1/8 on timeline 2, with 8 bytes",
 		},
-		{server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8}, "position 0/F0 on timeline 1. It has 8 bytes"},
+		{
+			server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8},
+			"position 0/F0 on timeline 1. It went on to position 0/F8 on timeline 2, with 8 bytes",
+		},
 		{
 			server{Timeline: 3, History: timeline2History, Replayed: 0x101},
-			"position 0/100 on timeline 1. It has 1 bytes",
+			"position 0/100 on timeline 1. It went on to position 0/101 on timeline 3, with 1 bytes",
 		},
 		{
 			server{Timeline: 4, History: timeline3History + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20},
-			"position 1/10 on timeline 3. It has 16 bytes",
+			"position 1/10 on timeline 3. It went on to position 1/20 on timeline 4, with 16 bytes",
 		},
 		{server{System: "7", Timeline: 3, History: timeline3History}, "a different PostgreSQL cluster"},
 	} {

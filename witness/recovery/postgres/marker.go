@@ -77,8 +77,8 @@ func (m *markerWriter) Write(
 			return annotateSetupError(err)
 		}
 		if len(result.Rows) != 1 || len(result.Rows[0]) != 6 {
-			return errors.New("the test write returned the wrong number of rows or columns. " +
-				"Check the setup SQL in docs/guides/measuring.md")
+			return errors.New("the test write returned an unexpected result. Check that the schema `quorate` matches " +
+				"the setup SQL in docs/guides/measuring.md")
 		}
 		row := result.Rows[0]
 		m.lastValue = int64(parseNumber(row[0]))
@@ -104,8 +104,8 @@ func (m *markerWriter) Write(
 		}
 		return nil
 	}
-	return errors.New("the test write failed, because another client keeps changing this witness's row in " +
-		"quorate.marker. Check whether two endpoints in the configuration point to the same database")
+	return errors.New("the test write failed, because another client keeps changing this witness's row in the test " +
+		"table quorate.marker. Check whether two endpoints in the configuration point to the same database")
 }
 
 // parseNumber parses the value of a numeric column. It returns 0 for NULL.

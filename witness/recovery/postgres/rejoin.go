@@ -75,7 +75,7 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 		}
 	}
 	for _, name := range textutil.SortedKeys(pending) {
-		advice := "Check the member's Patroni log. If the member is stopped, start it"
+		advice := "Check that Patroni is running on that member, and read its log"
 		if divergences[name] != nil {
 			advice = fmt.Sprintf("Save any data that exists only on this member. Then run `patronictl -c "+
 				"/etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name)
@@ -103,7 +103,7 @@ func checkRejoined(s, primary *server) error {
 	}
 	switch {
 	case !s.Standby:
-		return errors.New("it is running as a primary")
+		return errors.New("it is running as a primary, which risks split-brain")
 	case s.Delay > 0 && s.Position > primary.Position:
 		return nil // The standby delays its replay on purpose.
 	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:

@@ -67,7 +67,7 @@ func (v *survey) standbyLag(s *server) recovery.StandbyLag {
 	case s.Err != nil:
 		out.IneligibleReason = "its PostgreSQL server is not responding: " + s.Err.Error()
 	case !s.Standby:
-		out.IneligibleReason = "it is running as a primary"
+		out.IneligibleReason = "it is running as a primary instead of a replica"
 	default:
 		if err := checkNotDiverged(s, v.primary); err != nil {
 			out.IneligibleReason = err.Error()

@@ -95,7 +95,7 @@ func (s *sessions) queryValue(ctx context.Context, member, sql string) (string, 
 	state := s.client.Node.State()
 	c := state.Cluster(s.client.Cluster)
 	if c == nil || c.Spec.Member(member) == nil {
-		return "", fmt.Errorf("%q is not a configured member", member)
+		return "", fmt.Errorf("member %q is not in the cluster's configuration", member)
 	}
 	address := s.client.AddressOf(state, c, c.Spec.Member(member))
 	cached, _ := s.conns.Load([2]string{member, address})
@@ -114,7 +114,7 @@ func (s *sessions) queryValue(ctx context.Context, member, sql string) (string, 
 	}
 	result, err := conn.Query(ctx, sql)
 	if err == nil && (len(result.Rows) != 1 || len(result.Rows[0]) != 1) {
-		err = errors.New("a query for a single value returned the wrong number of rows or columns")
+		err = errors.New("the server returned an unexpected result to Quorate's query")
 	}
 	if err != nil {
 		return "", annotateSetupError(err)

@@ -148,18 +148,18 @@ func (j *job) compareWithStandby(
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
 		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. "+
-			"This does not prove that the table is the same as before the change of primary",
+			"This check compares only the current copies, not the contents before the primary changed",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}
 	reread, rereadErr := j.readTableStats(ctx, primary.Member, first.Name)
 	if err != nil || rereadErr != nil || reread != first {
-		cause := "the table changed during the check"
+		cause := "the table changed during the check. Run the verify step while clients are drained"
 		if err != nil || rereadErr != nil {
-			cause = "reading it again to compare it with a replica failed"
+			cause = "a query for the comparison with a replica failed. Check that both servers respond"
 		}
-		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s on the primary, but %s. Run the "+
-			"verify step while clients are drained", first.Name, formatTableStats(first), cause)
+		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s on the primary, but %s",
+			first.Name, formatTableStats(first), cause)
 		return
 	}
 	j.addFinding(ruleTables, health.No,

@@ -85,7 +85,8 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	if !ok {
 		j.addSummaryFinding(ruleTimeline, health.No,
 			"the new primary %s is missing data from the old primary %s. The old primary's timeline %d is not in the "+
-				"history of the new timeline %d. Stop the clients, and back up the data directory of %[2]s",
+				"history of the new timeline %d. Stop the clients, so that they do not work with incomplete data. "+
+				"Back up the data directory of %[2]s, which may have the only copy of the missing data",
 			current.Member, old.Member, old.Timeline, current.Timeline)
 		return
 	}
@@ -107,7 +108,8 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 		// Unlike a switchover, a failover does not stop the old primary cleanly. The step is nil if
 		// the witnesses failed over automatically.
 	case j.change.Step == nil || j.change.Step.Kind == recovery.StepFailover:
-		j.addFinding(ruleDiverged, health.Wait, "%s may have accepted more writes after it was last seen. "+
+		j.addFinding(ruleDiverged, health.Wait, "the old primary %s may have accepted more writes after it was last "+
+			"seen. "+
 			"The new primary may lack those writes. %s",
 			old.Member, advice)
 	}

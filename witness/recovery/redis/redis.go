@@ -56,7 +56,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	db := synthetic.Database{
 		Open:        credentials.login,
 		Port:        6379,
-		Description: "increments a marker key (followed by WAIT if replication is synchronous)",
+		Description: "increments a test key (followed by WAIT if replication is synchronous)",
 	}
 	return synthetic.NewCounter(env, spec.Cluster, clientSettings, db), errors.Join(append(errs, err)...)
 }

@@ -138,7 +138,7 @@ func (s *Signed) decodeMonth() (*Month, error) {
 		return nil, err
 	}
 	if r.ServiceLevels == nil {
-		return nil, errors.New("only a service level report is available as CSV")
+		return nil, errors.New("this report is not available as CSV, because it contains no service levels")
 	}
 	return r.ServiceLevels, nil
 }

@@ -78,9 +78,9 @@ type Control struct {
 
 // mapControls returns the availability controls with the evidence of this month.
 func (m *Month) mapControls() []Control {
-	uptime := "Availability against target: " +
+	uptime := "Services by availability result: " +
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.AvailabilityResult }) + "."
-	recovery := fmt.Sprintf("RTO: %s. RPO: %s.",
+	recovery := fmt.Sprintf("Services by RTO result: %s. Services by RPO result: %s.",
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.RTOResult }),
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.RPOResult }))
 	drills := "Drills (excluding dry runs): " +

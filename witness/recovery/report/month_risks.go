@@ -53,7 +53,7 @@ func (r *MonthRisks) summarize() string {
 	text := fmt.Sprintf("Risks opened: %d. Closed: %d. Open at the end of the period: %d.",
 		r.Opened, r.Closed, r.OpenAtEnd)
 	if !r.Complete {
-		text += " There may have been more risks, because the record of risks does not cover the whole period."
+		text += " There may have been more risks, because the risk history does not cover the whole period."
 	}
 	return text
 }

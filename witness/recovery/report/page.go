@@ -220,7 +220,7 @@ func describeResult(r *drill.Result) string {
 		parts = append(parts, "recovery time "+formatDuration(r.RecoveryTime)+", "+describeLostTransactions(r))
 	}
 	if r.HasRun() && r.AutomaticTime > 0 {
-		parts = append(parts, "automated time "+formatDuration(r.AutomaticTime))
+		parts = append(parts, "automated steps took "+formatDuration(r.AutomaticTime))
 	}
 	if r.ManualTime > 0 {
 		parts = append(parts, "manual time "+formatDuration(r.ManualTime))

@@ -97,7 +97,7 @@ func describeMode(mode, kind string) string {
 	case recovery.ModeFailover:
 		return "real failover, requested by an operator"
 	}
-	return "follow-up steps after a real failover or switchover that was not started by a plan"
+	return "real, follow-up to a failover or switchover that was not started by a plan"
 }
 
 // describeRepeatedFailure states whether both this run and the previous one have failed. It ignores
@@ -110,7 +110,8 @@ func describeRepeatedFailure(r *Report) string {
 		}
 	}
 	if previous != nil && r.Result.Outcome == drill.Failed && previous.Outcome == drill.Failed {
-		return fmt.Sprintf("yes, report %d also failed: %s", previous.ID, previous.Reason)
+		return fmt.Sprintf("yes, the previous run (report %d) also failed. In that run: %s", previous.ID,
+			previous.Reason)
 	}
 	return "no"
 }
@@ -243,7 +244,7 @@ func (p *page) addMeasurements(e *recovery.Execution) {
 			methods = append(methods, method)
 		}
 	}
-	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Phases (time since the last write before the outage)", rows,
+	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Timeline (relative to the last write before the outage)", rows,
 		"RTO and RPO were not measured. Quorate's test client did not observe a switchover or failover in this "+
 			"execution.")
 	p.addTable("Measured from witness|Resolution|Method", methods, "")
@@ -364,7 +365,7 @@ func (p *page) addOperatorActions(e *recovery.Execution) {
 		}
 		rows = append(rows, []string{pause.By, action, formatDuration(pause.Started.Sub(e.Started)), pause.Reason})
 	}
-	p.addTable("User|Action|Elapsed|Comment", rows, "")
+	p.addTable("User|Action|Time into the step (for a pause, into the execution)|Comment", rows, "")
 }
 
 // formatActor returns the name of a user or client, and the person for whom it acted, if any.

@@ -146,7 +146,7 @@ func (p *page) addIncidents(m *Month) {
 			})
 		}
 	}
-	p.addTable("Service|Start|Duration|Resolution (margin of error)|Clusters that were down|RTO result", rows,
+	p.addTable("Service|Start|Duration|Duration's margin of error|Clusters that were down|RTO result", rows,
 		"No incident was observed.")
 }
 

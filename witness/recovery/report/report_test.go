@@ -207,7 +207,7 @@ func TestWitnessSignsOnlyMatchingReport(t *testing.T) {
 	_, err := r.signers[0].Issue(t.Context(), report.Options{Execution: r.executionID})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
 	must.Contain(t, err.Error(),
-		"w2: two witnesses generated different reports from the same data")
+		"w2: its copy of the report differs from the copy to be signed")
 }
 
 func TestNotTested(t *testing.T) {
@@ -241,7 +241,7 @@ func TestNoReportIsDatedBack(t *testing.T) {
 	digest := sha256.Sum256(must.Get(json.Marshal(must.Get(report.Build(r.State(), options))(t)))(t))
 	request := must.Get(json.Marshal(map[string]any{"wish": options, "sha256": fmt.Sprintf("%x", digest)}))(t)
 	_, err := r.signers[0].HandleRPC(t.Context(), "", request)
-	must.Contain(t, fmt.Sprint(err), "audit log has newer entries than event")
+	must.Contain(t, fmt.Sprint(err), "omits the audit events after event")
 }
 
 // TestReportWithOtherWordingVerifies checks that a report from a version with other wording still

@@ -183,7 +183,8 @@ func Verify(file []byte, trusted map[string]TrustedKey) (*Verification, error) {
 		case !known || key.RetiredIndex != 0 && report.Head.Index > key.RetiredIndex:
 			verification.UnknownKeys = append(verification.UnknownKeys, signature.KeyID)
 		case name != signature.Witness:
-			return reject("key %s belongs to witness %s, not to %.64q", signature.KeyID, name, signature.Witness)
+			return reject("key %s belongs to witness %s, but the report names %.64q as its signer", signature.KeyID,
+				name, signature.Witness)
 		case !slices.Contains(verification.SignedBy, name):
 			verification.SignedBy = append(verification.SignedBy, name)
 		}

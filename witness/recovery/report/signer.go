@@ -50,7 +50,8 @@ func (n *ReportSigner) buildJSON(s *witness.State, options Options) (report []by
 func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var request signRequest
 	if json.Unmarshal(req, &request) != nil {
-		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request to sign a report")
+		return nil, entry.Errorf(entry.CodeInvalid, "the signing request was malformed. "+
+			"Check that all witnesses run the same Quorate version")
 	}
 	if err := n.Node.Barrier(ctx); err != nil {
 		return nil, err
@@ -62,7 +63,7 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 	}
 	if digest != request.SHA256 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"two witnesses generated different reports from the same data. "+
+			"its copy of the report differs from the copy to be signed. "+
 				"Check that all witnesses run the same Quorate version")
 	}
 	// The report shows the current state, so its audit log head must be current too. Otherwise the
@@ -71,7 +72,7 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 		affectsReports := ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-")
 		if affectsReports || state.Now.Sub(ev.At) > time.Minute {
 			return nil, entry.Errorf(entry.CodeConflict,
-				"the report is out of date. The audit log has newer entries than event %d, where the report ends",
+				"the report is out of date, because it omits the audit events after event %d",
 				request.Options.Head)
 		}
 	}
@@ -101,7 +102,7 @@ func (n *ReportSigner) Issue(ctx context.Context, options Options) (out *Signed,
 		}
 	}
 	return nil, entry.Errorf(entry.CodeNoQuorum, "cannot issue the report, "+
-		"because fewer than two witnesses signed it. Check `witnessctl status` and try again. Cause: %v", err)
+		"because fewer than two witnesses signed it. Check `witnessctl status` and try again.\n%v", err)
 }
 
 // collectSignatures asks all voting witnesses in parallel to sign a report. It returns the

@@ -99,8 +99,8 @@ func (r *Runner) endDrainsWithoutLeader(ctx context.Context, v witness.View) {
 			r.endedDrains[key] = true
 			input := v.State.StepInput(e, s, s.Started)
 			r.wg.Loop(ctx, func() {
-				r.endDrain(ctx, input, "the witnesses have no Raft leader, "+
-					"so this witness is ending a connection drain to unblock clients")
+				r.endDrain(ctx, input, "unblocking the clients that a recovery plan has drained. "+
+					"The plan cannot continue while the witnesses have no Raft leader")
 			})
 		}
 	}
@@ -118,8 +118,8 @@ func (r *Runner) endDrainIfUnwanted(ctx context.Context, input recovery.StepInpu
 	isUpToDate := retryUntilSuccess(barrierCtx, r.Node.Barrier)
 	isWanted := isUpToDate && isDrainWanted(r.Node.State(), input.Step.Endpoint)
 	if !isWanted && ctx.Err() == nil {
-		r.endDrain(ctx, input, "ending a connection drain to unblock clients. This witness could not confirm that "+
-			"the recovery plan still needs the drain")
+		r.endDrain(ctx, input, "unblocking the clients that a recovery plan has drained. "+
+			"The plan no longer needs the drain, or the Raft leader is unreachable")
 	}
 }
 

@@ -312,7 +312,7 @@ func (c *Client) Addresses() (out []string) {
 
 // DialPrimary connects to the first of [Client.Addresses] that accepts a connection.
 func (c *Client) DialPrimary(ctx context.Context) (conn net.Conn, err error) {
-	err = errors.New("no address is known for the primary")
+	err = errors.New("the cluster has no primary, or no address was found for its primary")
 	for _, address := range c.Addresses() {
 		if conn, err = c.Dial(ctx, "tcp", address); err == nil {
 			break

@@ -67,16 +67,18 @@ func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recover
 	}
 	if !slices.Contains(input.Step.Checks, recovery.CheckLoss) {
 		return recovery.Outcome{
-			Text: "nothing was verified, because this endpoint supports none of the step's `checks`. Add the only " +
-				"supported check: " +
+			Text: "nothing was verified, because the step's endpoint can check only for data loss. " +
+				"Add this value to the step's `checks`: " +
 				recovery.CheckLoss,
 		}
 	}
 	outage, err := c.Measure(ctx, change)
 	if err != nil {
-		return EvaluateFindings(change.Execution, "RTO and RPO were not measured", []health.Finding{
-			{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
-		})
+		return EvaluateFindings(change.Execution, "RTO and RPO were not measured, because too few test writes "+
+			"succeeded",
+			[]health.Finding{
+				{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
+			})
 	}
 	// LastBefore is the last confirmed write before the outage.
 	if !outage.LastBefore.Sync {

@@ -47,7 +47,8 @@ func (c *Client) includeDrains(change PrimaryChange, o *Outage) {
 		o.Caveat = "Quorate's test client did not connect through endpoint " + strings.Join(bypassed, " and ")
 	}
 	if len(included) > 0 {
-		o.Method += fmt.Sprintf(". The recovery time includes the period in which %s blocked clients",
+		o.Method += fmt.Sprintf(". The recovery time includes the period in which the drain of endpoint %s blocked "+
+			"clients",
 			strings.Join(included, " or "))
 		o.Phases = append(o.Phases, recovery.Phase{
 			Name: "clients resumed",

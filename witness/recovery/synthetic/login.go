@@ -15,7 +15,7 @@ import (
 const secondLoginDelay = 250 * time.Millisecond
 
 // ErrLoginTimeout means that no login finished before the context ended.
-var ErrLoginTimeout = errors.New("the server did not respond in time")
+var ErrLoginTimeout = errors.New("the database server did not respond in time")
 
 // Login connects to a server, and calls open to log in. If open fails, it must close the
 // connection.

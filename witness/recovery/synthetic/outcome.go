@@ -26,7 +26,7 @@ func FormatSeconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seco
 func (o *Outage) Describe() string {
 	text := fmt.Sprintf("%s (measured with a resolution of %s)", o.describeRecoveryTime(), FormatSeconds(o.Resolution))
 	if o.Caveat != "" {
-		text += ", because " + o.Caveat
+		text += ". The real outage may have been longer, because " + o.Caveat
 	}
 	switch l := o.Loss; {
 	case l == nil:
@@ -38,8 +38,8 @@ func (o *Outage) Describe() string {
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
 			l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf(". Lost %s written by %s. The old primary acknowledged them up to number %d, "+
-			"but the last one on the new primary is number %d. The gap covers %s of writes",
+		text += fmt.Sprintf(". Lost %s written by %s. The test counter had reached %d on the old primary, but only "+
+			"%d on the new primary. The gap covers %s of writes",
 			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived,
 			FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
@@ -48,7 +48,7 @@ func (o *Outage) Describe() string {
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". For %d of the lost transactions, "+
+		text += fmt.Sprintf(". For %d of the lost test transactions, "+
 			"the server warned at commit time that no replica had received them", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {

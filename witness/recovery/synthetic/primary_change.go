@@ -120,7 +120,7 @@ func SleepFastInterval(ctx context.Context) bool {
 }
 
 // errNotReady is the cause that [Client.WaitReady] reports if the client has no error to show.
-var errNotReady = errors.New("the check timed out before two test writes in a row had succeeded")
+var errNotReady = errors.New("the check timed out before two attempts in a row had succeeded")
 
 // WaitReady waits until two consecutive attempts that began after the call are confirmed. The
 // client is then running at the fast interval, so a primary change that follows is measured at that
@@ -144,8 +144,8 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.No,
-				Text: fmt.Sprintf("RTO and RPO cannot be measured. Quorate's test client on %s cannot use %s. "+
-					"Cause: %v",
+				Text: fmt.Sprintf("the test from witness %s to %s failed, so RTO and RPO cannot be measured. "+
+					"Test result: %v",
 					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, errNotReady)),
 			}
 		}
@@ -202,7 +202,7 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			c.includeDrains(latest, &outage)
 			return outage, nil
 		case errors.Is(err, ErrNoPriorWrite):
-			return outage, fmt.Errorf("cannot measure how long the outage lasted. Cause: %w. "+
+			return outage, fmt.Errorf("cannot measure how long the outage lasted. Its start is unknown, because %w. "+
 				"This does not mean that the service is still down. Run `witnessctl cluster history %s` to see when "+
 				"the primary changed", err, c.Cluster)
 		case !SleepFastInterval(ctx):
@@ -210,7 +210,7 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			if cause == nil {
 				cause = ctx.Err()
 			}
-			return outage, fmt.Errorf("%w through %s. Run `witnessctl status` to check the primary. Cause: %v",
+			return outage, fmt.Errorf("%w through %s. Run `witnessctl status` to check the primary. Last error: %v",
 				err, c.DescribeTarget(), cause)
 		}
 	}

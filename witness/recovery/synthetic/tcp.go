@@ -56,9 +56,10 @@ func (t *TCP) RunStep(ctx context.Context, input recovery.StepInput) recovery.Ou
 	}
 	outage, err := t.Measure(ctx, change)
 	if err != nil {
-		return EvaluateFindings(change.Execution, "RTO was not measured", []health.Finding{
-			{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
-		})
+		return EvaluateFindings(change.Execution, "RTO was not measured, because too few test connections succeeded",
+			[]health.Finding{
+				{Rule: RuleClient, Verdict: health.No, Text: err.Error()},
+			})
 	}
 	// No attempt failed or waited, so the recovery time is only the ordinary gap between two
 	// attempts.

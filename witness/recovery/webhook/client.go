@@ -105,7 +105,8 @@ func ConnectionFailure(host string, err error) *Failure {
 	if errors.Is(err, errPinMismatch) || errors.As(err, new(*tls.CertificateVerificationError)) {
 		return &Failure{
 			Text: fmt.Sprintf("the certificate of %s is not trusted. "+
-				"Correct the setting `ca_file`, `cert_sha256` or `spki_sha256`. Cause: %v", host, err),
+				"Check the certificate against your `ca_file`, `cert_sha256` or `spki_sha256` setting. "+
+				"TLS error: %v", host, err),
 			Final: true,
 		}
 	}

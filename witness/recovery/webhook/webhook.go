@@ -92,7 +92,8 @@ func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery
 				"Cause: " + err.Error(),
 		}
 	}
-	return recovery.Outcome{OK: true, Text: response + ", and confirm_url has confirmed the effect"}
+	return recovery.Outcome{OK: true, Text: response + ", and the webhook's `confirm_url` has confirmed that the " +
+		"action took effect"}
 }
 
 // sendWithRetries repeats a request with a growing pause until it succeeds, its failure is final,

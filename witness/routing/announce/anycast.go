@@ -24,7 +24,7 @@ const (
 	leaveAfterFailures  = 3
 	reportAfterFailures = 15
 
-	messageDNSDisabled = "This witness does not answer on the anycast addresses. Its DNS server is disabled. " +
+	messageDNSDisabled = "This witness's DNS server is disabled, so it cannot serve the anycast DNS addresses. " +
 		"Set `dns.listen` in witnessd.yaml, and restart the witness."
 )
 
@@ -111,8 +111,9 @@ func (s *anycastServer) watchAddress(ctx context.Context, address netip.Addr, st
 				err = *listenError
 			}
 			problem := fmt.Sprintf("This witness does not answer DNS queries on %s. "+
-				"Check that its loopback interface has that address, and that no firewall or other "+
-				"DNS server blocks the port.\n%v", address, err)
+				"BGP announces this anycast address only while DNS works. Check that its DNS server has started, "+
+				"that its loopback interface has that address, and that no firewall or other DNS server blocks the "+
+				"port.\nLast error: %v", address, err)
 			status.problem.Store(&problem)
 		}
 	}

@@ -79,7 +79,7 @@ func (h *Host) syncAddresses(desired []netip.Addr) (problems []string) {
 			problems = append(problems, fmt.Sprintf("This witness cannot add the anycast address %s to the "+
 				"interface lo. "+
 				"Run `%s` at every boot, or give witnessd the capability CAP_NET_ADMIN. "+
-				"On an appliance, add the address to the setting `anycast`.\n%v",
+				"On an appliance, add the address to the setting `anycast`.\nKernel error: %v",
 				address, formatAddCommand(address), err))
 			continue
 		}
@@ -154,8 +154,9 @@ func (h *Host) syncRoutes(rejected []netip.Addr) (problems []string) {
 		}
 		if err := netlink.RouteReplace(newUnreachableRoute(address)); err != nil {
 			return []string{fmt.Sprintf("Client traffic could loop between the routers and this witness while a "+
-				"cluster has no primary. Turn IP forwarding off on this witness's machine, or give witnessd the "+
-				"capability CAP_NET_ADMIN.\n%v", err)}
+				"cluster has no primary. The witness cannot add the kernel route that prevents the loop. "+
+				"Turn IP forwarding off on this witness's machine, or give witnessd the "+
+				"capability CAP_NET_ADMIN.\nKernel error: %v", err)}
 		}
 		h.routes[address] = true
 	}

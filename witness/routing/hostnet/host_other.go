@@ -10,7 +10,7 @@ type Host struct{}
 // Sync reports that anycast addresses are not supported.
 func (*Host) Sync(local, _ []netip.Addr) (problems []string) {
 	if len(local) > 0 {
-		return []string{"This witness does not answer on the anycast addresses, because they require Linux."}
+		return []string{"This witness does not answer on the anycast addresses, because it does not run on Linux."}
 	}
 	return nil
 }

@@ -117,7 +117,7 @@ func (m *Monitor) runCheck(ctx context.Context, v witness.View, address netip.Ad
 			result.Result = api.AddressUnknown
 			result.Failure = ""
 			result.Text = "the check is inconclusive. The address does not respond, but the witness may simply have " +
-				"no route to it. No router is configured for the witness's site"
+				"no route to it. Quorate announces the route to no BGP router at the witness's site"
 		}
 		check.result = checkResult{result, t}
 		check.startedAt = startedAt

@@ -198,7 +198,7 @@ func (e *evaluation) evaluateRouter(router *api.RouterStatus, explained []string
 	if len(unserved) > 0 {
 		c = alert.NewCondition(alert.BGPRouterDown, router.Name,
 			"the clients of router %s may be unable to reach the service addresses. "+
-				"None of the responding witnesses has a BGP session with the router at %s", router.Name,
+				"No reachable witness has a BGP session with the router at %s", router.Name,
 			strings.Join(unserved, " or "))
 		c.Severe = true
 		e.routerOutages = append(e.routerOutages, c.Subject)

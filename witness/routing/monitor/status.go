@@ -209,7 +209,8 @@ func (o *observation) describeAddress(
 func (o *observation) findCheck(name string, address netip.Addr, expected target) api.AddressCheck {
 	r := o.reports[name]
 	if r == nil {
-		return api.AddressCheck{Result: api.AddressUnknown, Text: "the witness does not respond"}
+		return api.AddressCheck{Result: api.AddressUnknown, Text: "no result is available, because the witness that " +
+			"runs this check is unreachable"}
 	}
 	result, exists := r.Checks[address]
 	startedAt := r.receivedAt.Add(-time.Duration(result.Age * float64(time.Second)))
@@ -278,7 +279,8 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 		add("Another host may be using the address %s. Run `ip address` on each host of the cluster, "+
 			"and stop any other program that manages the address.", a.Address)
 	case !isAnnounced:
-		add("No witness is known to announce the route to the current primary. Restore the BGP sessions.")
+		add("No witness reports a BGP announcement that points this address at the current primary. " +
+			"Restore the BGP sessions.")
 	default:
 		// This cause comes first, because it is the likeliest one after a change of the primary.
 		if failure == api.FailureNoResponse {

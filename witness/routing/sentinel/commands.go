@@ -81,11 +81,12 @@ var commands = map[string]command{
 	"sentinel|config":      refusedConfigCommand,
 	"sentinel|flushconfig": refusedConfigCommand,
 	"sentinel|debug":       refusedConfigCommand,
-	"acl":                  refusedCommand("give a client access", "witnessctl access grant NAME viewer"),
-	"client|kill":          refusedCommand("disconnect a client", "witnessctl access revoke NAME viewer"),
-	"client|pause":         refusedCommand("move the primary", "witnessctl switchover CLUSTER"),
-	"publish":              refusedCommand("see the events of the witnesses", "witnessctl events"),
-	"shutdown":             refusedCommand("remove a witness", "witnessctl witness remove NAME"),
+	"acl": refusedCommand("let a client use this port without ACL commands",
+		"witnessctl access grant NAME viewer"),
+	"client|kill":  refusedCommand("revoke a client's access", "witnessctl access revoke NAME viewer"),
+	"client|pause": refusedCommand("move the primary", "witnessctl switchover CLUSTER"),
+	"publish":      refusedCommand("see the events of the witnesses", "witnessctl events"),
+	"shutdown":     refusedCommand("remove a witness", "witnessctl witness remove NAME"),
 }
 
 var refusedConfigCommand = refusedCommand("change the configuration", "witnessctl apply -f FILE")

@@ -44,7 +44,7 @@ func (s *session) syncRoutes(routes []bgpproto.Route) error {
 		for _, route := range changed {
 			s.routes[route.Address] = bgpproto.Route{Address: route.Address}
 		}
-		return fmt.Errorf("cannot update the routes for %s: %w", s.config.Address, err)
+		return fmt.Errorf("cannot update the routes announced to router %s: %w", s.config.Address, err)
 	}
 	s.routes = desired
 	return nil

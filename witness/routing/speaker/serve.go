@@ -101,7 +101,7 @@ func (s *service) handleRequest(request bgpproto.Request) bgpproto.Report {
 	report := bgpproto.Report{Serial: s.appliedSerial, Sessions: s.speaker.reportSessions()}
 	if s.applyError != nil {
 		report.Problems = append(report.Problems, fmt.Sprintf("The routes of this witness may be out of date. "+
-			"The BGP speaker has rejected a change. Report this as a bug.\n%v", s.applyError))
+			"An internal error prevented an update. Report the following error as a bug.\n%v", s.applyError))
 	}
 	report.Problems = append(report.Problems, s.hostProblems...)
 	return report

@@ -53,8 +53,7 @@ func ImportDataKeys(
 // size.
 func keyOfVersion(keys map[uint64][]byte, version uint64) (*key, error) {
 	if len(keys[version]) != keySize {
-		return nil, fmt.Errorf("cannot decrypt the secrets in the backup, because it lacks their encryption "+
-			"key (data key %d)",
+		return nil, fmt.Errorf("the backup lacks version %d of the encryption key for secrets. Use another backup",
 			version)
 	}
 	dataKey := key(keys[version])

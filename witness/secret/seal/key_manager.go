@@ -115,7 +115,7 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		if !k.node.IsLeader() {
 			return nil, nil
 		}
-		return k.newDataKeyCommand(s, "the first Raft leader")
+		return k.newDataKeyCommand(s, "the Raft leader")
 	}
 	if _, err := k.dataKey(s, version); err != nil {
 		return nil, nil // Another witness will share the key with this one.
@@ -133,8 +133,7 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 			}
 			text, err := wrapDataKey(dataKey, public)
 			if err != nil {
-				return nil, fmt.Errorf("cannot share the key that decrypts stored secrets with witness %s: "+
-					"%w", name, err)
+				return nil, fmt.Errorf("cannot send witness %s the encryption key for secrets: %w", name, err)
 			}
 			return secret.AddWrappedKey{Version: sealed.Version, Node: name, PublicKey: public, Key: text}, nil
 		}
@@ -174,8 +173,7 @@ func (k *KeyManager) newDataKeyCommand(s *witness.State, by string) (entry.Comma
 		}
 		text, err := wrapDataKey(&dataKey, public)
 		if err != nil {
-			return nil, fmt.Errorf("cannot share the key that decrypts stored secrets with witness %s: "+
-				"%w", name, err)
+			return nil, fmt.Errorf("cannot send witness %s the encryption key for secrets: %w", name, err)
 		}
 		out.Wrapped = append(out.Wrapped, secret.WrappedKey{Node: name, Key: text})
 	}
@@ -215,7 +213,8 @@ func (k *KeyManager) resealCommand(s *witness.State) (entry.Command, error) {
 			}
 			plain, err := k.decryptSetting(s, scope, name, value)
 			if err != nil {
-				k.log.Error("cannot decrypt a stored secret, so it is not re-encrypted with the newest key",
+				k.log.Error("cannot decrypt a stored secret, so the key rotation skips it. "+
+					"Apply the configuration again with that secret",
 					"device", scope, "setting", name, "err", err)
 				continue // This secret stays as it is, and does not block the others.
 			}
@@ -244,8 +243,8 @@ func (k *KeyManager) dataKey(s *witness.State, version uint64) (*key, error) {
 	}
 	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
-		return nil, fmt.Errorf("witness %s has not received the key that decrypts the secrets yet (data key %d). The "+
-			"key arrives within seconds once another witness is reachable", k.node.Name(), version)
+		return nil, fmt.Errorf("witness %s has not yet received version %d of the encryption key for secrets. "+
+			"That key arrives within seconds once another witness is reachable", k.node.Name(), version)
 	}
 	dataKey, err := k.keyPair.unwrapDataKey(text)
 	if err != nil {

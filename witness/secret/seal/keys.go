@@ -55,7 +55,7 @@ func loadKeyPair(dir string) (*keyPair, error) {
 	copy(p.private[:], decoded)
 	public, err := curve25519.X25519(p.private[:], curve25519.Basepoint)
 	if err != nil {
-		return nil, fmt.Errorf("%s contains no usable key: %w", path, err)
+		return nil, fmt.Errorf("the key file %s is damaged: %w", path, err)
 	}
 	copy(p.public[:], public)
 	return &p, nil

@@ -134,8 +134,8 @@ func (k *KeyManager) Rotate(ctx context.Context, by string) (version uint64, err
 	case err != nil:
 		return 0, err
 	case cmd == nil:
-		return 0, &entry.Error{Code: entry.CodeConflict, Msg: "cannot rotate the key for encrypting secrets yet. No " +
-			"voting witness is ready to receive a new key. Try again in a minute"}
+		return 0, &entry.Error{Code: entry.CodeConflict, Msg: "cannot rotate the key for encrypting secrets yet. " +
+			"The witnesses must first register their public keys. Try again in a minute"}
 	}
 	res, err := k.node.Propose(ctx, cmd)
 	if err != nil {

@@ -67,7 +67,8 @@ func (tx Tx) applyRecord(c Record) {
 		return
 	}
 	if c.Previous != s.Elapsed || c.Elapsed <= c.Previous {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the availability of this period has already been recorded")
+		tx.Err = entry.Errorf(entry.CodeConflict, "a duplicate update of the service availability statistics was "+
+			"ignored")
 		return
 	}
 	month, previousMonth := MonthOf(c.From), MonthOf(s.Until-1)

@@ -92,7 +92,7 @@ type Report struct {
 type Change struct {
 	Added   []Item `json:"added"`
 	Removed []Item `json:"removed"`
-	Unknown []Item `json:"unknown" doc:"the possible risks that cannot be assessed once the configuration change is applied"`
+	Unknown []Item `json:"unknown" doc:"the risks that Quorate can neither confirm nor rule out for the new configuration"`
 }
 
 // finding is what one rule has found out about one cluster or dependency. Findings with the same ID

@@ -163,7 +163,8 @@ func (a *analyzer) assessResidency(c *usedCluster) {
 		f := newClusterFinding(KindResidency, c)
 		f.text = "A member of {clusters} violates the data residency rules that apply to {services}."
 		f.detail = violation.Text
-		f.remedy = "Run members only in allowed jurisdictions, and list every member in the configuration."
+		f.remedy = "Run members only in allowed jurisdictions. List every member in the configuration, so that its " +
+			"location is known."
 		f.command = violation.Remedy.Command
 		a.addRisk(f)
 	}

@@ -170,7 +170,8 @@ func describeStop(c *usedCluster, f *failure) finding {
 		out.remedy = "Relocate a witness so that a majority of the witnesses would survive the loss " +
 			"of " + f.lost.Describe() + "."
 		if f.lost.Kind() == service.KindWitness {
-			out.remedy = "Keep at least three healthy witnesses running, each at a different site."
+			out.remedy = "Restore any witness that is already down. Keep at least three healthy witnesses running, " +
+				"each at a different site."
 		}
 	case f.Cause == forecast.CauseNoFencing:
 		out.kind = KindNoFencing
@@ -178,7 +179,8 @@ func describeStop(c *usedCluster, f *failure) finding {
 		out.remedy = "Add a fence device that still works after this failure. Alternatively, set up a watchdog or " +
 			"synchronous replication."
 		if f.lost.Kind() == service.KindHypervisor {
-			out.remedy = "Set up synchronous replication. For alternatives, see docs/guides/virtual-machines.md."
+			out.remedy = "Set up synchronous replication, so that an isolated primary cannot commit writes. " +
+				"For alternatives, see docs/guides/virtual-machines.md."
 		}
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby

@@ -54,8 +54,7 @@ func (a *analyzer) assessSharedLocations(c *usedCluster, stops []failure) {
 			continue
 		}
 		f.component = service.KindHypervisor.Named(shared.Hypervisor)
-		f.text = "Losing " + f.component.Describe() + " would stop two members of {clusters}, " +
-			"or a member and a witness."
+		f.text = "Losing " + f.component.Describe() + " would stop several VMs that keep {clusters} available."
 		f.remedy = "Move one of the VMs to another hypervisor, and keep the VMs apart with an anti-affinity rule."
 		f.needsFullAccess = len(shared.Witnesses) > 0
 		f.isImplied = slices.ContainsFunc(stops, func(stop failure) bool {

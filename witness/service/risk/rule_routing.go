@@ -83,7 +83,8 @@ func (a *analyzer) assessSiteRouting(c *usedCluster, routers []api.RouterStatus,
 		f.remedy = "Remove the `witnesses` setting from the site's routers, so that every witness connects to them."
 	case !possible.isRedundant():
 		f.text = fmt.Sprintf("%s have no redundant route to {services}, because BGP sessions are down.", clients)
-		f.detail = fmt.Sprintf("the working BGP sessions for %s involve only %s and %s", address,
+		f.detail = fmt.Sprintf("the working BGP sessions for %s involve %s and %s. "+
+			"Redundancy requires at least two of each", address,
 			textutil.FormatCount(len(established.routers), "router"),
 			textutil.FormatCount(len(established.witnesses), "witness"))
 		f.remedy = "Restore the BGP sessions that are down."
@@ -91,7 +92,8 @@ func (a *analyzer) assessSiteRouting(c *usedCluster, routers []api.RouterStatus,
 		a.undecidedIDs[f.id()] = true
 		f.subject = "sessions-unknown"
 		f.text = "It is unknown whether the routes to {clusters} have redundant BGP sessions."
-		f.remedy = "Apply the Quorate configuration that lists the routers, and check that all witnesses are running."
+		f.remedy = "Check that all witnesses are running and report their BGP sessions. " +
+			"A new router has no sessions until its configuration is applied."
 		a.addUnknown(f)
 		return
 	}

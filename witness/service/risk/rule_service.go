@@ -27,7 +27,7 @@ func (a *analyzer) assessThirdParty(t *service.ThirdParty) {
 		f.services = stopped
 	} else {
 		f.kind = KindSlowDependency
-		f.text = fmt.Sprintf("Third party %s may take %s to recover, which exceeds the RTO of {services}.",
+		f.text = fmt.Sprintf("Third party %q may take %s to recover, which exceeds the RTO of {services}.",
 			t.Name, formatObjective(rto))
 		f.remedy = "Agree on a shorter recovery time with the provider, or remove the dependency on that provider."
 		f.services = a.servicesWithRTOBelow(stopped, rto)
@@ -46,7 +46,7 @@ func (a *analyzer) addUncertainDependency(kind string, component service.Compone
 		kind:     kind,
 		subject:  string(component),
 		text:     "It is unknown whether the loss of " + component.Describe() + " stops {services}.",
-		remedy:   "Check whether the hosts that run these services need " + component.Describe() + ".",
+		remedy:   "Check whether the hosts that run each affected service need " + component.Describe() + ".",
 		command:  whatifCommand(component),
 		services: uncertain,
 	})

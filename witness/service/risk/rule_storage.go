@@ -74,7 +74,7 @@ func (a *analyzer) assessStorageFailures(base finding, storage *whatif.Storage) 
 		return
 	}
 	unknown.subject = name
-	unknown.text = "It is unknown which failures stop storage " + name + ", and therefore {services}."
+	unknown.text = "It is unknown which failures would stop storage " + name + ", which is used by {services}."
 	unknown.remedy = "Make sure that the storage is healthy and has no unsafe settings. " +
 		"Check that the agents report its state."
 	if unplaced := storage.UnplacedAddresses(); len(unplaced) > 0 {

@@ -144,7 +144,7 @@ func (s *State) Load(stored *Snapshot) error {
 		switch {
 		case record == nil:
 			return entry.Errorf(entry.CodeInvalid,
-				"the witness's stored data is damaged, because a record of a risk is incomplete. "+
+				"the witness's stored data is damaged, because an entry in the risk history is empty. "+
 					"Replace this witness, or restore from a backup")
 		case record.IsOpen():
 			s.open = s.open.Set(record.ID, record)

@@ -47,7 +47,8 @@ func (b *builder) addManualSteps() {
 		b.addText("Use this procedure if a command reports that a request is waiting for approval. " +
 			"Replace REQUEST with the number that the command printed.")
 		b.addDangerousStep("Ask a second user with the approver role to run this command.",
-			"The second user must independently check the precondition of the step that made the request.",
+			"The second user must independently check that the requested action is safe. "+
+				"The conditions are listed above the command that you ran.",
 			newCommand("fence approve", "REQUEST", "--reason", "checked the precondition independently"))
 	}
 }

@@ -70,7 +70,7 @@ func (p *clusterProcedures) addBlockedFailover() {
 	if p.spec.AcceptsEvidence(host.EvidenceOperator) {
 		p.addConfirmOffSteps()
 	} else {
-		p.addStep("Repair the fence device or the failed host. " +
+		p.addStep("To unblock the failover, repair a fence device or the failed host. " +
 			"This cluster does not accept a manual confirmation that a host is off.")
 	}
 	p.addVerification()
@@ -150,7 +150,8 @@ func (p *clusterProcedures) addForcedFailover() {
 	p.addSubsection("Cluster %s: force a failover", p.spec.Name)
 	p.addText("Use this procedure if clients cannot use the primary, but no automatic failover starts.")
 	p.addSharedHostWarnings()
-	p.addDangerousStep("Power off the host of the primary, so that another member takes over."+p.approvalNote(),
+	p.addDangerousStep("Run the command below that fits your case. It powers off the host of the primary, so that "+
+		"another member takes over."+p.approvalNote(),
 		"Continue only if a switchover is impossible or has failed, and another member is ready to take over. "+
 			"The command cuts the power without a clean shutdown. "+
 			"Writes that no replica has received are lost.", commands...)
@@ -236,8 +237,8 @@ func (p *clusterProcedures) addRollback() {
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("After an automatic failover, the witnesses may power the old primary's host on again. The old " +
 			"primary can then discard the writes that never reached the new primary. To preserve those writes, " +
-			"fence the host yourself before you repair it, even if it is already off. " +
-			"The witnesses do not power on a host that an operator has fenced. For the command, see the " +
+			"keep the host off. The witnesses do not power on a host that an operator has fenced. " +
+			"So fence the host yourself before you repair it, even if it is already off. For the command, see the " +
 			"section \"fence off\" in docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +
@@ -255,7 +256,8 @@ func (p *clusterProcedures) addRollback() {
 			"Continue only if the host was rebooted after it was fenced. "+
 				"Otherwise its old connections to Ceph can corrupt data.", unblock...)
 	}
-	p.addStep("Repeat this command until it shows that the former primary has rejoined and is ready.", p.showCommand())
+	p.addStep("Repeat the following command until it shows that the former primary has rejoined and is ready.",
+		p.showCommand())
 	if len(p.targets) == 0 {
 		return
 	}
@@ -288,9 +290,10 @@ func (p *clusterProcedures) approvalNote() string {
 func (p *clusterProcedures) showCommand() Command { return newCommand("cluster show", p.spec.Name) }
 
 func (p *clusterProcedures) addVerification() {
-	text := "Repeat this command until another member is the primary."
+	text := "Repeat the following command until another member is the primary."
 	if !p.traits.SinglePrimary {
-		text = "Repeat this command until it shows that the witnesses give their quorum vote to the remaining nodes. " +
+		text = "Repeat the following command until it shows that the witnesses give their quorum vote to the " +
+			"remaining nodes. " +
 			"Wait for Pacemaker to start the resources."
 	}
 	p.addStep(text+" Then check that the application works.", p.showCommand())

@@ -110,7 +110,8 @@ func (b *builder) cannotBeFenced(name string) bool {
 
 func (b *builder) addPlanRollback() {
 	b.addSubsection("Roll back a recovery plan")
-	b.addText("After a plan has ended, you can run a failback to return the primaries to their original members. " +
+	b.addText("To return the primaries to their original members, roll back a running plan, or run a failback after " +
+		"the plan has ended. " +
 		"If the plan required approvals, the failback requires the same approvals before it starts.")
 	b.addDangerousStep("Move the primaries back to where they were before the plan."+executionNote,
 		"Continue only if the former primaries are usable. "+

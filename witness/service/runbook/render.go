@@ -29,7 +29,7 @@ var pageTemplate = sync.OnceValue(func() *template.Template {
 func (d *Document) HTML() ([]byte, error) {
 	var out bytes.Buffer
 	if err := pageTemplate().Execute(&out, d); err != nil {
-		return nil, fmt.Errorf("cannot render the runbook: %w", err)
+		return nil, fmt.Errorf("cannot render the runbook because of an internal error. Report this as a bug: %w", err)
 	}
 	return out.Bytes(), nil
 }

@@ -24,7 +24,7 @@ type SignOff struct {
 
 	Changes []Change `json:"changes,omitempty" doc:"what has changed since the sign-off"`
 	// ChangesOmitted is set only with the status Changed.
-	ChangesOmitted string `json:"changes_omitted,omitempty" enum:"restricted,not-stored" doc:"why the list of changes is incomplete. 'restricted' means that you lack permission to view some changes. 'not-stored' means that the signed version was too large to store for comparison"`
+	ChangesOmitted string `json:"changes_omitted,omitempty" enum:"restricted,not-stored" doc:"why the list of changes since the sign-off is incomplete. 'restricted' means that you lack permission to view some changes. 'not-stored' means that the signed runbook was too large to store for comparison"`
 }
 
 // These are the values of [SignOff.Status].
@@ -175,7 +175,7 @@ func (b *builder) addSignOff() {
 	case OmittedRestricted:
 		b.addWarning("Some changes are not listed, because your role does not allow you to view them.")
 	case OmittedNotStored:
-		b.addWarning("The changes cannot be listed, because the signed content was too large to store " +
+		b.addWarning("The changes since the sign-off cannot be listed. The signed runbook was too large to store " +
 			"for comparison. " +
 			"Compare this document with your copy of the signed revision.")
 	}

@@ -26,7 +26,7 @@ type Impact struct {
 	Component service.Component `json:"component" doc:"the service or cluster, as KIND:NAME"`
 	forecast.Effect
 	// Source is the component to which Cause and Reason refer.
-	Source service.Component `json:"source,omitempty" doc:"the component that causes the impact, such as a failed dependency, as KIND:NAME. The 'cause' and 'reason' fields describe that component. Absent if there is no impact"`
+	Source service.Component `json:"source,omitempty" doc:"the KIND:NAME of the component that causes the impact, such as a failed dependency. The 'cause' and 'reason' fields describe that component. Absent if there is no impact"`
 	// Order is set only in a [Result].
 	Order int       `json:"order,omitempty" doc:"the place of this service or cluster in the recovery order, where 1 is first. Absent if it would have no outage"`
 	RTO   Objective `json:"rto"`
@@ -120,7 +120,7 @@ func (i *Impact) applyProviderRTO(rto time.Duration) {
 	default:
 		i.outage = outage{seconds: rto.Seconds()}
 		i.Seconds = rto.Seconds()
-		i.Reason += ", and is assumed to recover within its RTO"
+		i.Reason += ". The prediction assumes that its provider restores it within its RTO"
 	}
 }
 

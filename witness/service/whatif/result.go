@@ -22,7 +22,7 @@ type Result struct {
 	QuorumLost    bool     `json:"quorum_lost" doc:"whether the witnesses would lose their quorum"`
 
 	Services           []Impact `json:"services" doc:"the impact on each service. Services with an outage come first, in recovery order. The others follow, sorted by name"`
-	Clusters           []Impact `json:"clusters" doc:"the impact on each affected cluster, sorted in the same way as the services"`
+	Clusters           []Impact `json:"clusters" doc:"the impact on each affected cluster. Clusters with an outage come first, in recovery order. The others follow, sorted by name"`
 	UnaffectedClusters int      `json:"unaffected_clusters" doc:"the number of clusters that the scenario would not affect. They are omitted from the 'clusters' field"`
 }
 

@@ -115,7 +115,7 @@ func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 	view, err := new(view.Builder).View(s)
 	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })
 	if at < 0 {
-		return 0, errors.Join(fmt.Errorf("zone %s is not served", zone), err)
+		return 0, errors.Join(fmt.Errorf("this witness does not serve zone %s", zone), err)
 	}
 	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
 	for set := range view.Zones[at].RRsets() {

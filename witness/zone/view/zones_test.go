@@ -26,7 +26,7 @@ func TestCheck(t *testing.T) {
 			"\nwww A x\n  MX y",
 			[]host.ValidationError{
 				{Line: 2, Msg: `"x" is not an IPv4 address`},
-				{Line: 3, Msg: `"y" is not valid for the field Pref of this MX record`},
+				{Line: 3, Msg: `"y" is not valid for the preference number of this MX record`},
 			},
 		},
 		{"x.demo A 192.0.2.1", []host.ValidationError{{Msg: "reserved for cluster demo"}}},

@@ -68,8 +68,7 @@ func (g *gateway) Run(ctx context.Context, writableUntil func() time.Duration, l
 	k := &addressKeeper{gateway: g, writableUntil: writableUntil, log: log, addresses: map[netip.Addr]*keptAddress{}}
 	pollUntil(ctx, pollInterval, func() bool {
 		if err := k.serveConnection(ctx); err != nil {
-			problem := "this node cannot keep serving CTDB public addresses. Its agent cannot renew the " +
-				"permission to serve them. Read CTDB's log. Cause: " + err.Error()
+			problem := "this node cannot keep serving CTDB public addresses. Read CTDB's log. Cause: " + err.Error()
 			g.updateActivity(func(a *activity) { a.addressProblems = []string{problem} })
 		}
 		return false

@@ -115,15 +115,15 @@ func (f *Findings) checkTunables(path string) {
 	}
 	if get("KeepaliveInterval", 5)*get("KeepaliveLimit", 5) < permit.Reservation.Seconds() {
 		f.addError("CTDB could discard the file locks of an isolated node while that node still serves clients. "+
-			"In %s, raise KeepaliveInterval or KeepaliveLimit so that their product is at least 8", path)
+			"In %s, raise KeepaliveInterval or KeepaliveLimit so that their product is at least 8 seconds", path)
 	}
 	if get("TakeoverTimeout", 9) <= takeTimeout.Seconds() {
 		f.addWarning("CTDB may ban a node for waiting too long to take over a public address. "+
 			"Set TakeoverTimeout=30 in %s", path)
 	}
 	if get("EventScriptTimeout", 30) <= takeTimeout.Seconds() {
-		f.addWarning("CTDB may ban a node for waiting too long to take over a public address. "+
-			"Set EventScriptTimeout=30 in %s", path)
+		f.addWarning("CTDB may ban a node during the takeover of a public address, because EventScriptTimeout is "+
+			"too short. Set EventScriptTimeout=30 in %s", path)
 	}
 	if get("RecoveryBanPeriod", 300) > maxBanSeconds {
 		f.addWarning("if CTDB bans a node, that node stays unavailable for failover for a long time. "+

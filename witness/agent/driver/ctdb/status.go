@@ -128,7 +128,7 @@ func (n nodeState) checkEligible(now time.Duration) error {
 		return errors.New(n.findings.Errors[0])
 	case !isOwnLockHelper(n.clusterLock):
 		return errors.New("the running ctdbd does not use `witness-agent ctdb-lock` as its cluster lock. " +
-			"Stop CTDB on all nodes, so that it loads the current ctdb.conf at its next start")
+			"To load the current ctdb.conf, stop CTDB on all nodes before it is started again on any node")
 	case n.heartbeatFailed:
 		return fmt.Errorf("the agent cannot write to %s. Check that /run has free space", DefaultRunDir)
 	case !n.canLead:
@@ -140,7 +140,7 @@ func (n nodeState) checkEligible(now time.Duration) error {
 	case followsLeader && n.flags&(flagUnhealthy|flagDisabled) != 0:
 		return errors.New(unhealthyText)
 	case n.isPrimary && now > announcementDue:
-		return errors.New("the node holds the lease, but does not act as the CTDB leader. " +
+		return errors.New("the node should be the CTDB leader, but does not act as the leader. " +
 			"Its recovery daemon may be hung. Read CTDB's log")
 	}
 	return nil
@@ -152,8 +152,8 @@ func (n nodeState) listWarnings(now time.Duration) (warnings []string) {
 			". Check the private network, and ctdbd on each disconnected node")
 	}
 	if now > n.repliedAt+maxSilence {
-		warnings = append(warnings, "this node cannot serve public addresses. It needs permission from the primary's "+
-			"agent, but cannot reach that agent through CTDB. Run `ctdb nodestatus all`")
+		warnings = append(warnings, "this node cannot serve public addresses. The agent on the CTDB leader must "+
+			"approve each address, but is unreachable through CTDB. Run `ctdb nodestatus all`")
 	}
 	if n.isPrimary && n.flags&(flagUnhealthy|flagDisabled) != 0 {
 		warnings = append(warnings, unhealthyText)

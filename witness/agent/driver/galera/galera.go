@@ -124,7 +124,7 @@ func (n *Node) Status(context.Context) (driver.Status, error) {
 		}
 	}
 	if seen.state == api.ComponentWaiting {
-		status.WritesBlocked = "commits are waiting for the other node"
+		status.WritesBlocked = "commits are waiting for the other Galera node to respond"
 	}
 	return status, nil
 }

@@ -163,8 +163,8 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 		return observation{}, err
 	}
 	if !after.ModTime().Equal(before.ModTime()) {
-		return observation{}, errors.New("the server's last committed position could not be read, because the server " +
-			"started during the read")
+		return observation{}, errors.New("the server started while galera_recovery was reading its last committed " +
+			"position. The result may be outdated, so the agent discarded it")
 	}
 	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
 	return seen, nil

@@ -84,8 +84,8 @@ func checkOptionFiles(file values) (unsafe []string) {
 	}
 	// Galera treats the address 0.0.0.0 like an empty list.
 	if nodes == "" || strings.HasPrefix(nodes, "0.0.0.0") || parameters != "" {
-		unsafe = append(unsafe, "a restarted node could form its own cluster. "+
-			"List both nodes in wsrep_cluster_address, without any options")
+		unsafe = append(unsafe, "a restarted node could form its own cluster. Set wsrep_cluster_address to "+
+			"gcomm://NODE1,NODE2, with no ?option=value suffix")
 	}
 	if isOn(file["wsrep_new_cluster"]) || isOn(provider["pc.bootstrap"]) {
 		unsafe = append(unsafe, "a restarted node would form its own cluster. "+
@@ -100,8 +100,9 @@ func checkOptionFiles(file values) (unsafe []string) {
 			"Remove pc.ignore_sb from the option files")
 	}
 	if parsePeriod(configuredTimeout(file)) < minSuspectTimeout {
-		unsafe = append(unsafe, "in a partition, both nodes could stop serving before the witnesses choose which one "+
-			"continues. Set evs.suspect_timeout to at least PT3S in the option files")
+		unsafe = append(unsafe, "evs.suspect_timeout is too short. In a partition, both nodes could stop serving "+
+			"before the witnesses choose which one continues. Set evs.suspect_timeout to at least PT3S (3 seconds) "+
+			"in the server's option files")
 	}
 	return append(unsafe, checkQuorumOptions(provider, "in the option files")...)
 }
@@ -110,7 +111,7 @@ func checkOptionFiles(file values) (unsafe []string) {
 func checkQuorumOptions(provider values, where string) (unsafe []string) {
 	const impact = "after a partition, a node could keep accepting writes without the witnesses' approval. "
 	if cmp.Or(provider["pc.weight"], "1") != "1" {
-		unsafe = append(unsafe, impact+"Set pc.weight=1 "+where)
+		unsafe = append(unsafe, impact+"Unequal weights give one node a quorum on its own. Set pc.weight=1 "+where)
 	}
 	if isOn(provider["pc.ignore_quorum"]) {
 		unsafe = append(unsafe, impact+"Set pc.ignore_quorum=false "+where)

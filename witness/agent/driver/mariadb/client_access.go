@@ -236,7 +236,7 @@ func (s *server) checkCanBlockClients() error {
 		return errors.New(*failure)
 	}
 	if _, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet); err != nil {
-		return err
+		return fmt.Errorf("nftables is unavailable (%w)", err)
 	}
 	if pid, _ := s.findPID(); pid != 0 { // Status reports the error.
 		own, _ := os.Readlink("/proc/self/ns/net")
@@ -260,8 +260,8 @@ func setSocketMode(path string, mode fs.FileMode) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("the agent refuses to change the permissions of %s. "+
-			"The path must be a socket, not a symbolic link or another kind of file (%w)", path, fs.ErrPermission)
+		return fmt.Errorf("%s is a symbolic link or another file that is not a socket, so the agent does not "+
+			"restrict it (%w). Set `socket` in agent.yaml to the socket's real path", path, fs.ErrPermission)
 	}
 	return os.Chmod(fmt.Sprint("/proc/self/fd/", f.Fd()), mode)
 }

@@ -87,7 +87,7 @@ func New(config Config) (driver.Driver, error) {
 	}
 	for _, path := range paths {
 		if path != "" && !filepath.IsAbs(path) {
-			errs = append(errs, fmt.Errorf("%s must be an absolute path", path))
+			errs = append(errs, fmt.Errorf("the path %q must be an absolute path", path))
 		}
 	}
 	clients, err := parseNetworks(config.ReplicaClients)

@@ -31,8 +31,8 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 		return "", err
 	}
 	if st.isPrimary() {
-		return "", errors.New("the local server still accepts writes. " +
-			"Replication cannot start until the agent has demoted the server")
+		return "", errors.New("this server still accepts writes, although another member is the primary. The agent " +
+			"must make this server read-only before it starts replication")
 	}
 	s.forgetPromotion()
 	s.blockClientsUnlessPrimary(ctx)
@@ -141,9 +141,9 @@ func (s *server) startUnlessDiverged(
 	// both agree on whether tables existed before the first GTID.
 	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
 	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
-		return "", s.recordFollowError("This member has no GTID position, and may be missing data. " +
-			"Replication cannot copy any data that the " +
-			"primary " + holder.Member + " stored before it began to record GTIDs" +
+		return "", s.recordFollowError("This member has no GTID position, and may be missing data. Replication was " +
+			"not started, because the primary " + holder.Member + " may have older data without GTIDs, which cannot " +
+			"be replicated" +
 			rebuildAdvice)
 	}
 	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),
@@ -211,7 +211,8 @@ func queryPrimary(ctx context.Context, source peerConn, holder driver.Holder) (s
 			holder.Member, stableErrorText(err))
 	}
 	if !st.isPrimary() {
-		return st, fmt.Errorf("the new primary %s does not accept writes yet. The agent will retry",
+		return st, fmt.Errorf("the new primary %s does not accept writes yet. Replication starts when its promotion "+
+			"has finished",
 			holder.Member)
 	}
 	return st, nil
@@ -278,7 +279,8 @@ func (s *server) recordDivergence(
 		readCommand += "--start-position=" + from + " "
 	}
 	readCommand += st.vars["log_bin_basename"] + ".*[0-9]"
-	problem := fmt.Sprintf("This member has %s that the primary %s lacks. Save those transactions with `%s`%s",
+	problem := fmt.Sprintf("This member has %s that the primary %s lacks, so it cannot replicate. Save those "+
+		"transactions with `%s`%s",
 		lost, holder.Member, readCommand, rebuildAdvice)
 	return truncateForReport(fmt.Sprintf("%s (`%s`)", lost, readCommand)), s.recordFollowError(problem)
 }

@@ -197,10 +197,9 @@ func (s *server) checkListening(ctx context.Context, st serverState, saved saved
 		if cause == nil {
 			continue
 		}
-		problem := fmt.Sprintf("Clients cannot reach the server at %s (%s). "+
-			"The server has bind_address=%s and port=%s. "+
-			"Correct the server's option file, the firewall, "+
-			"or the member's address and port in the Quorate configuration",
+		problem := fmt.Sprintf("Clients cannot reach the server at %s (%s). This member's server has bind_address=%s "+
+			"and port=%s. Correct the server's option file, the firewall, or the member's address and port in the "+
+			"Quorate configuration",
 			address, cause, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"])
 		if i == 0 {
 			return nil, statusError(problem)

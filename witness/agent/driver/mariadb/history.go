@@ -47,8 +47,7 @@ func (s *server) binlogFiles(st serverState) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		return nil, errors.New("MariaDB's binary log index file is empty, " +
-			"so the agent cannot detect a reset of the binary log. Check the file whose path is in the server " +
+		return nil, errors.New("MariaDB's binary log index file is empty. Check the file whose path is in the server " +
 			"variable log_bin_index")
 	}
 	return files, nil
@@ -174,8 +173,8 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 		reason = saved.BinlogGapReason
 	}
 	if reason == "" && err != nil {
-		return statusError("Failover is blocked, because the agent cannot verify that the replicas have all writes. " +
-			"The check for a reset of the primary's binary log failed: " + err.Error())
+		return statusError("The agent cannot verify that the replicas have all writes. Checking the primary's binary " +
+			"log failed: " + err.Error())
 	}
 	if reason == "" {
 		return nil
@@ -325,8 +324,8 @@ func (s *server) hasDifferentMarkers(ctx context.Context, source *sql.DB) (bool,
 		// either, and blocks failover.
 		return false, nil
 	} else if err != nil {
-		return false, fmt.Errorf("the agent cannot check whether the primary's binary log was reset. "+
-			"Reading mysql.event on the primary failed: %s",
+		return false, fmt.Errorf("the agent cannot check whether the primary's binary log was reset. Resets are "+
+			"recorded in the primary's table mysql.event, and reading that table failed: %s",
 			stableErrorText(err))
 	}
 	mine, err := readMarkers(ctx, s.db)
@@ -353,9 +352,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("the replica %s may still need a rebuild from a new backup. The primary's binary "+
-				"log has a gap, and the agent cannot check whether the replica was rebuilt since. "+
-				"Querying the replica failed: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot query the replica %s to check whether it has been rebuilt. Every "+
+				"replica needs a rebuild from a new backup, because the primary's binary log has a gap. The query "+
+				"failed with: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

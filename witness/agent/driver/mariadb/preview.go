@@ -35,8 +35,8 @@ func Preview(
 		errorText(checkNoSkippedChanges(st, savedState{})),
 	})
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		problems = append(problems, "The server would not replicate all writes, "+
-			"because it filters its binary log. Remove "+filter+" and restart the server")
+		problems = append(problems, "A binary log filter keeps some writes from being replicated. "+
+			"Remove "+filter+" and restart the server")
 	}
 	if st.slaveStatus != nil {
 		problems = append(problems, errorText(checkNoErrantTransaction(st)))

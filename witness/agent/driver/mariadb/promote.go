@@ -164,8 +164,7 @@ func (s *server) drainRelayLog(ctx context.Context) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the replica has not applied its whole relay log. It has received GTID %s but applied only "+
-			"%s. Cause: %w",
+		return fmt.Errorf("the replica has not applied its whole relay log (received GTID %s, applied %s): %w",
 			formatLastGTIDs(st.receivedPosition()), formatLastGTIDs(st.appliedPosition()), err)
 	}
 	return nil

@@ -95,8 +95,8 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	if blockErr != nil {
 		warnings = append(warnings,
 			"Privileged users can write to this server while it is a replica, despite read_only. The agent cannot "+
-				"add the firewall rules that would block them: "+blockErr.Error()+". "+
-				"Run the agent as root, in MariaDB's network namespace, on a kernel with nftables")
+				"block their connections: "+blockErr.Error()+". Blocking works only if the agent runs as root, in "+
+				"MariaDB's network namespace, on a kernel with nftables")
 	}
 	if blockErr == nil && len(s.replicaClients) == 0 {
 		return warnings, nil
@@ -110,8 +110,8 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 		warnings = append(warnings,
 			"Clients that reach a replica can write to it despite read_only. They can use these privileged "+
 				"accounts, routines and views: "+textutil.JoinFirst(names, 8)+
-				". On the primary only, revoke READ_ONLY ADMIN from those accounts, or change the definer of those "+
-				"routines and views")
+				". Revoke READ_ONLY ADMIN from those accounts, or change the definer of those routines and views. Do "+
+				"so only on the primary, which replicates the change")
 	}
 	return warnings, err
 }

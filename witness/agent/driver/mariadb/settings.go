@@ -14,8 +14,7 @@ import (
 type unsupportedError string
 
 func (e unsupportedError) Error() string {
-	return string(e) + ", which is not supported. Nothing was changed. " +
-		"Use MariaDB 10.11 or later with standard replication"
+	return string(e) + ", which is not supported. Use MariaDB 10.11 or later with standard replication"
 }
 
 func (unsupportedError) Unwrap() error { return driver.ErrRefused }
@@ -98,14 +97,14 @@ func isOlderThan(version string, than ...int) bool {
 // start, before the agent has promoted it.
 func unsafeStartOptions(file row) (problems []string) {
 	if cmp.Or(file["read_only"], "OFF") == "OFF" {
-		problems = append(problems, "The server is configured to start writable, so it could become a second primary "+
-			"at its next start. Add read_only=ON to its option file")
+		problems = append(problems, "The server is configured to start writable, so it could become a second "+
+			"primary. Add read_only=ON to its option file")
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
 		problems = append(problems,
-			"Scheduled events would run even while this server is a replica. Remove event_scheduler from the option "+
-				"file, and set `event_scheduler: true` in agent.yaml. The agent then runs the events only on the "+
-				"primary")
+			"Scheduled events would run even while this server is a replica. Let the agent run them only on the "+
+				"primary. Remove event_scheduler from MariaDB's option file, and set `event_scheduler: true` in "+
+				"agent.yaml instead")
 	}
 	return problems
 }
@@ -156,8 +155,8 @@ func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 		}
 	}
 	if truncatesBinlogOnRecovery(file, st.vars["version"]) && st.vars["innodb_flush_log_at_trx_commit"] == "1" {
-		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. "+
-			"Set innodb_flush_log_at_trx_commit=3")
+		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. Set "+
+			"innodb_flush_log_at_trx_commit=3. Unlike 1, that value also flushes the final step of each commit to disk")
 	}
 	if st.vars["event_scheduler"] == "ON" && !c.EventScheduler {
 		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. Set "+

@@ -60,7 +60,7 @@ func checkNoSkippedChanges(st serverState, saved savedState) error {
 	}
 	switch {
 	case skipped != "" && filter != "":
-		return statusError(skipped + ". Remove the setting " + filter + rebuildAdvice)
+		return statusError(skipped + ". Remove the setting " + filter + " first" + rebuildAdvice)
 	case skipped != "":
 		return statusError(skipped + rebuildAdvice)
 	case filter != "":

@@ -80,7 +80,7 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	case err == nil, errors.Is(err, driver.ErrRefused):
 		return out, err
 	case isRefusal(err):
-		return out, fmt.Errorf("%w: %w", driver.ErrRefused, err)
+		return out, driver.MarkRefused(err)
 	case attempt.Err() != nil && s.db.PingContext(ctx) == nil:
 		return out, fmt.Errorf("%w. It responds to pings, but the agent's status queries are blocked. "+
 			"Check SHOW PROCESSLIST",
@@ -171,8 +171,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 // Several messages end with one of these pieces of advice.
 const (
 	rebuildAdvice = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
-	catchUpAdvice = ". Wait until the replica has caught up with the primary. " +
-		"If you cannot wait and accept losing the missing changes, run STOP SLAVE; RESET SLAVE ALL"
+	catchUpAdvice = ". Wait until the replica has caught up with the primary. To allow its promotion now and lose " +
+		"the missing changes, run STOP SLAVE; RESET SLAVE ALL"
 )
 
 // statusError is a problem that a check has found. Its text consists of full sentences, and is
@@ -250,8 +250,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 			"The agent switches it to GTIDs " +
 			"as soon as the primary is reachable")
 	case st.areBothThreadsStopped() && !st.appliedPosition().Covers(st.receivedPosition()):
-		return statusError("Replication was stopped before all changes were applied. The replica must fetch the " +
-			"remaining changes from the primary again" + catchUpAdvice)
+		return statusError("Replication was stopped before all changes were applied. The replica fetches the " +
+			"remaining changes again once replication is restarted" + catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
 		return statusError("The replica has not caught up since it was started. It may lack commits that it had " +
 			"acknowledged before the restart" + catchUpAdvice)

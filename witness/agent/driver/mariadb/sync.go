@@ -168,9 +168,9 @@ func (f replicaSurvey) buildWarnings(clients int) []string {
 	if clients <= f.acknowledging+len(f.unknown) || len(f.nonMembers) == 0 {
 		return f.unknown
 	}
-	return append(f.unknown, "Replication is not synchronous because a replica outside the cluster acknowledges "+
-		"commits. That replica is never promoted, so a failover could lose those commits. "+
-		"Set rpl_semi_sync_slave_enabled=OFF and restart replication on "+strings.Join(f.nonMembers, ", "))
+	return append(f.unknown, "A failover could lose commits, because a replica outside the cluster acknowledges "+
+		"them. The primary then does not wait for the cluster's own replica. Set rpl_semi_sync_slave_enabled=OFF and "+
+		"restart replication on "+strings.Join(f.nonMembers, ", "))
 }
 
 // surveyReplicas finds out which connected replicas are members, acknowledge commits and have

@@ -149,8 +149,8 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 			"Pacemaker has no ocf:quorate:lease resource with lease=" + lease + ", either standalone or in a group",
 		)
 	case leaseIndex > 0:
-		return fmt.Errorf("the Pacemaker resource %s would run without the lease. It starts before the "+
-			"lease resource. Make %s the first resource in the group %s",
+		return fmt.Errorf("the Pacemaker resource %s would run without the lease. The ocf:quorate:lease resource "+
+			"must start first. Make %s the first resource in the group %s",
 			leaseGroup.Members[0].ID, leaseGroup.Members[leaseIndex].ID, leaseGroup.ID)
 	}
 	for _, resource := range c.Primitives {
@@ -158,17 +158,17 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. The STONITH resource "+
-				"%s would wait for the lease, and the lease resource would wait for fencing. Set `pacemaker.ticket` "+
-				"in agent.yaml on every node",
+				"%q can fence only with the lease, but Pacemaker would request the lease only after fencing. Set "+
+				"`pacemaker.ticket` in agent.yaml on every node (see docs/guides/pacemaker-tickets.md)",
 				resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
-			return fmt.Errorf("a resource could keep running after the lease expires. Only the lease resource may "+
-				"depend on the Pacemaker ticket. Replace the rsc_ticket constraint %s with order and colocation "+
-				"constraints on %s",
+			return fmt.Errorf("a resource could keep running after the lease expires. Only the ocf:quorate:lease "+
+				"resource or its group may depend on the Pacemaker ticket. Replace the rsc_ticket constraint %s with "+
+				"order and colocation constraints that tie its resource to %s",
 				constraint.ID, leaseGroup.ID)
 		}
 	}

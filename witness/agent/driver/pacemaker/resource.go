@@ -87,8 +87,8 @@ func (r Resource) checkMayRun(markers markerFiles) error {
 		return err
 	}
 	if !markers.hasMarker(markerHeld) {
-		return errors.New("the lease resource is not allowed to run on this node, because witness-agent has not " +
-			"enabled it. This is normal while the node is giving up the lease. Otherwise, check that the " +
+		return errors.New("witness-agent does not allow this ocf:quorate:lease resource to run on this node. This is " +
+			"normal while the node is giving up the lease. Otherwise, check that the " +
 			"lease " + r.Lease + " uses the pacemaker driver in agent.yaml")
 	}
 	return nil

@@ -115,9 +115,8 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 		"", driver.InSync, driver.SyncCatchingUp, driver.SyncStalled, driver.SyncAlone, driver.SyncRejoined,
 	}
 	if !slices.Contains(validStates, status.Sync) {
-		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
-			"The script must print one of these keywords for the state of synchronous replication: in-sync, "+
-			"catching, stuck, lonely, joined (see docs/guides/custom-services.md)",
+		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. Valid values are "+
+			"in-sync, catching, stuck, lonely and joined. See docs/guides/custom-services.md for their meanings",
 			s[0], status.Sync)
 	}
 	if out, err = s.runAction(ctx, "position"); hook.ExitCode(err) == exitUnimplemented {
@@ -143,9 +142,9 @@ func parsePosition(out string) (api.Position, error) {
 		p[word[:i]] = n
 	}
 	if len(p) == 0 || len(p) > 32 {
-		return nil, fmt.Errorf("the script's position action printed %d positions, but must print 1 to 32. "+
-			"Each position has the format HISTORY:NUMBER. "+
-			"If the service has no data, the script must exit with code 3 instead",
+		return nil, fmt.Errorf("the script's position action printed %d replication positions, but must print 1 to "+
+			"32. The format is HISTORY:NUMBER, which is a timeline name and an offset in that timeline. If the "+
+			"service has no data, the script must exit with code 3 instead",
 			len(p))
 	}
 	return p, nil

@@ -21,13 +21,13 @@ var requiredCommands = []struct {
 	{command{"REPLICAOF", "127.0.0.1", "quorate-probe"}, true, "the agent cannot promote or demote the server"},
 	{command{"CLIENT", "KILL", "ADDR", "0.0.0.0:0"}, true, "clients would stay connected after a demotion"},
 	{listSource, false, "the agent cannot verify the addresses that replicas announce"},
-	{getMark, false, "a restart would leave the server's replication position unknown"},
+	{getMark, false, "the agent cannot read the key that stores the replication position"},
 	{
 		command{"BGSAVE", "quorate-probe"},
 		false,
 		"the agent would be unable to save unreplicated writes in a failover",
 	},
-	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent would have to stop the server with SIGKILL"},
+	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent can stop the server only with SIGKILL"},
 }
 
 // commandCheck is the result of the last probe of the required commands. The probes count as errors
@@ -157,8 +157,8 @@ func (s *server) checkSettings(st serverState, findings *report) {
 			"manages the setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
-		findings.addWarning("min-replicas-max-lag is above %d, so a failover could lose writes. Set "+
-			"min-replicas-max-lag to %d", maxReplicaSilence, defaultMaxLag)
+		findings.addWarning("min-replicas-max-lag is above %d seconds, so a failover could lose writes. Set "+
+			"min-replicas-max-lag to %d, the recommended value", maxReplicaSilence, defaultMaxLag)
 	}
 	if st.isAtMaxClients() {
 		findings.addWarning("the server rejects new connections, because it has reached maxclients (%d). "+

@@ -148,7 +148,7 @@ func (c *client) logIn(ctx context.Context, conn *connection) error {
 	}
 	info := parseInfo(replies[len(replies)-1])
 	if err := checkSupported(info); err != nil {
-		return fmt.Errorf("%w: %w", driver.ErrRefused, err)
+		return driver.MarkRefused(err)
 	}
 	conn.runID = info["run_id"]
 	conn.ready = true
@@ -292,7 +292,7 @@ func replyError(c command, reply any) error {
 	if hasCode(reply, "BUSY") || hasCode(reply, "LOADING") {
 		return fmt.Errorf("%w: %w", driver.ErrBusy, reply.(error))
 	}
-	return fmt.Errorf("%w: %w", driver.ErrRefused, explainReply(c, reply))
+	return driver.MarkRefused(explainReply(c, reply))
 }
 
 // explainReply returns an error that quotes an error reply, and adds the operator's next step if it

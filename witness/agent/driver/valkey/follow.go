@@ -30,8 +30,7 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 			return "", err
 		}
 		return "", errors.New(
-			"replication has not started yet, because the agent first had to demote this server. No action is " +
-				"needed. The agent will retry",
+			"the agent has just demoted this server, so replication has not started yet. The agent will retry",
 		)
 	}
 	endpoint := s.endpointOf(holder)
@@ -113,12 +112,12 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("replication was not started, because saving a snapshot failed: %w. "+
-				"The snapshot is needed to preserve local writes that the primary %s may lack. "+
-				"Fix the error, or accept losing those writes by setting `discard_diverged_data: true` in agent.yaml",
-				err, holder.Member)
+			return "", fmt.Errorf("replication is waiting for a snapshot of local writes that the primary %s may "+
+				"lack. The snapshot is not saved yet: %w. If this persists, fix the cause. "+
+				"To skip the snapshot and lose those writes, set `discard_diverged_data: true` in agent.yaml",
+				holder.Member, err)
 		}
-		lost += ". The member's previous data is saved in " + file
+		lost += ". The replica's previous data is saved in " + file
 	}
 	// On a primary at maxclients, this frees a connection for the replication link.
 	s.disconnectPeers()
@@ -136,7 +135,7 @@ func (s *server) switchSource(
 // describeOwnWrites describes the loss of a replica that may have writes of its own. byOffset is the
 // result of describeLoss. The loss is certain only if the offsets show it too.
 func describeOwnWrites(byOffset string, diverged divergence) string {
-	const writes = "writes that were made only on this member"
+	const writes = "writes that were made only on the replica"
 	if byOffset == "" || strings.HasPrefix(byOffset, api.PossibleLossPrefix) {
 		return api.PossibleLossPrefix + writes + ". Such writes may exist, because " + diverged.reason
 	}
@@ -311,15 +310,15 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall of this member's keys. Its data (position %s) has no replication history in common "+
-			"with the primary %s", api.PossibleLossPrefix, own, holder.Member)
+		return fmt.Sprintf("%sall keys. The replica's data (position %s) has no replication history in common with "+
+			"the primary %s", api.PossibleLossPrefix, own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
 		return api.PossibleLossPrefix + split +
-			". The server has restarted, so the agent cannot tell whether there were any such writes"
+			". The replica has restarted, so the agent cannot tell whether there were any such writes"
 	}
-	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the server has restarted",
+	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the replica has restarted",
 		split, own[common.history]-common.offset)
 }
 

@@ -84,7 +84,8 @@ func (st serverState) tlsConfig() (*tls.Config, error) {
 	keyFile := cmp.Or(st.settings["tls-client-key-file"], st.settings["tls-key-file"])
 	certificate, err := tls.LoadX509KeyPair(st.resolvePath(certFile), st.resolvePath(keyFile))
 	if err != nil {
-		return nil, fmt.Errorf("the agent cannot load the server's certificate and key: %w", err)
+		return nil, fmt.Errorf("the agent authenticates with the server's certificate and key, but cannot load them: "+
+			"%w", err)
 	}
 	files := []string{st.resolvePath(st.settings["tls-ca-cert-file"])}
 	if dir := st.resolvePath(st.settings["tls-ca-cert-dir"]); dir != "" {
@@ -218,8 +219,9 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 				err = errors.New("the connection timed out")
 			}
 			listenPort := cmp.Or(st.plainPort(), st.tlsPort())
-			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the firewall and "+
-				"the server's `bind` setting (currently %s) and listening port (currently %d)",
+			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the member's "+
+				"configured address, the firewall, and the server's `bind` setting (currently %s) and listening port "+
+				"(currently %d)",
 				to, err, st.settings["bind"], listenPort))
 		}
 	}

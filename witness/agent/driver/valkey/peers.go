@@ -68,7 +68,7 @@ func (s *server) queryPeer(ctx context.Context, local serverState, member api.En
 			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialFunc(local)), route: r})
 		}
 	}
-	failure := errors.New("the member's address is unknown. Add the address and port to the cluster's configuration")
+	failure := errors.New("its address is unknown. Add its address and port to the cluster's configuration")
 	for i, candidate := range candidates {
 		err := candidate.refreshState(ctx, member)
 		if err == nil {
@@ -103,8 +103,8 @@ func (p *peer) refreshState(ctx context.Context, e api.Endpoint) error {
 		p.state.source = sources[0]
 	}
 	if e.Port != 0 && e.Port != p.route.port && !p.state.listensOn(e.Port) {
-		return errors.New("a different server responds at that address. " +
-			"Check the member's address and port in the cluster's configuration")
+		return errors.New("a different server responds at that address. Check that address and port in the cluster's " +
+			"configuration")
 	}
 	return nil
 }

@@ -40,8 +40,7 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findi
 	}
 	if err != nil {
 		findings.addWarning("the server may fail to restart, because a full disk may have corrupted its append-only "+
-			"file. The agent could not repair the file, so run BGREWRITEAOF yourself. The agent's attempt failed "+
-			"with: %v", err)
+			"file. Run BGREWRITEAOF to repair the file. The automatic repair failed: %v", err)
 		return
 	}
 	s.mu.Lock()

@@ -159,8 +159,8 @@ func (s *server) queryLocal(ctx context.Context, commands ...command) ([]any, er
 	defer timer.Stop()
 	replies, err := s.control.query(ctx, anyRunID, commands...)
 	if errors.Is(err, context.DeadlineExceeded) && s.control.sampleActivity().progressedSince(before.Load()) {
-		return nil, fmt.Errorf("%w. Its process is running but does not respond, which happens during a slow command "+
-			"or CLIENT PAUSE. When the server responds again, run SLOWLOG GET to find slow commands", driver.ErrBusy)
+		return nil, fmt.Errorf("%w. A slow command or CLIENT PAUSE is the likely cause. When the server responds "+
+			"again, run SLOWLOG GET to find slow commands", driver.ErrBusy)
 	}
 	return replies, err
 }

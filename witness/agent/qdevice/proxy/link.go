@@ -227,8 +227,9 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness does not "+
-			"support session failover to another witness",
+		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness cannot reserve "+
+			"the vote while this node connects to another witness. Check that it runs the same Quorate version as "+
+			"the agent",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

@@ -152,7 +152,7 @@ func (s *sessionRunner) performAction(a Action) {
 		if u := s.upstreams[a.ID]; u != nil && !tryEnqueue(u.queue, a.Message) {
 			s.internalEvents = append(s.internalEvents, UpstreamClosed{
 				a.ID,
-				"the witness is not reading the proxy's messages",
+				"the proxy disconnected, because the witness was not reading its messages",
 			})
 		}
 	case CloseUpstream:

@@ -93,7 +93,8 @@ func (c *Config) Collect(ctx context.Context, host, cluster string) (api.MemberC
 			source.Error = "the agent cannot read this part of the configuration. See the agent's log for the cause"
 			errs[i] = fmt.Errorf("%s: %w", name, errs[i])
 		case keyErr != nil:
-			source.Error = "the agent cannot use its key file for drift detection. See the agent's log for the cause"
+			source.Error = "the agent cannot use the key file with which it hashes secret settings. See the agent's " +
+				"log for the cause"
 		default:
 			source = hasher.encodeSource(name, readings[i].items)
 		}

@@ -89,7 +89,7 @@ func (c *Config) validateFiles() (errs []string) {
 			errs = append(errs, fmt.Sprintf("drift.files: %s is listed twice", f.Name))
 		case len(f.Name) > maxFileNameBytes:
 			errs = append(errs, fmt.Sprintf(
-				"drift.files: the entry for the file %s needs a shorter name. Set its `name` to at most %d bytes",
+				"drift.files: the `name` of the entry for %s is too long. Set a `name` of at most %d bytes",
 				f.Path, maxFileNameBytes))
 		}
 		seen[f.Name] = true

@@ -42,8 +42,7 @@ func (r *Reporter) Run(ctx context.Context) {
 
 func (r *Reporter) collectAndSend(ctx context.Context) {
 	report, err := r.Config.Collect(ctx, r.Host, r.Cluster)
-	r.logNewError(ctx, "cannot check for configuration drift, because part of this host's configuration is "+
-		"unreadable", err)
+	r.logNewError(ctx, "cannot check for configuration drift in some or all of this host's settings", err)
 	urls := textutil.SortedKeys(r.Witnesses)
 	errs := make([]error, len(urls))
 	var group panics.Group

@@ -28,7 +28,7 @@ func TestEffectMustBeMeasured(t *testing.T) {
 		{0, both, roundTrips{b: ms}, false, "db3 (192.0.2.3) still responds"},
 		{0, roundTrips{a: ms}, nil, true, "unreachable before the fault started: db3"},
 		{0, nil, nil, false, "could not be measured"},
-		{100 * ms, both, roundTrips{a: 101 * ms, b: 102 * ms}, true, "db3 (192.0.2.3) from 1ms to 102ms"},
+		{100 * ms, both, roundTrips{a: 101 * ms, b: 102 * ms}, true, "db3 (192.0.2.3) in 102ms instead of 1ms"},
 		{100 * ms, both, roundTrips{a: 101 * ms, b: 60 * ms}, false, "had no effect"},
 		{100 * ms, roundTrips{a: 150 * ms}, roundTrips{a: 160 * ms}, false, "had no effect"},
 		{100 * ms, both, roundTrips{a: 101 * ms}, false, "stopped responding"},

@@ -157,20 +157,20 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 				"Check whether a proxy or NAT on this host redirects the connections",
 				f.delay, t, roundTime(was), roundTime(is))
 		default:
-			measured = append(measured, fmt.Sprintf("%s from %s to %s", t, roundTime(was), roundTime(is)))
+			measured = append(measured, fmt.Sprintf("%s in %s instead of %s", t, roundTime(is), roundTime(was)))
 		}
 	}
 	if len(measured) == 0 {
-		return "", errors.New("the effect of the fault could not be measured. The witnesses and the other members " +
-			"were already unreachable before the fault started")
+		return "", errors.New("the effect of the simulated fault could not be measured. The witnesses and the other " +
+			"members were already unreachable from this host")
 	}
 	text := "the simulated partition is in effect. As intended, these addresses no longer respond: "
 	if f.delay > 0 {
-		text = "the simulated delay is in effect. As intended, the round trip times rose for "
+		text = "the simulated delay is in effect. This host now gets a reply from "
 	}
 	text += textutil.JoinFirst(measured, 10)
 	if len(unmeasured) > 0 {
-		text += ". These addresses could not be checked, because they were unreachable before the fault started: " +
+		text += ". Other addresses could not be checked, because they were unreachable before the fault started: " +
 			textutil.JoinFirst(unmeasured, 10)
 	}
 	return text, nil

@@ -108,9 +108,9 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("the recovery plan step reached the wrong host. This host is the Pacemaker node %s, "+
-			"but the step must run on the member %s. Correct either `host` in agent.yaml or the member's `node_id` "+
-			"in the Quorate configuration", move.localNode, task.Target.Member)
+		return move, fmt.Errorf("the step reached the wrong host. Pacemaker calls this machine %s, and that node is "+
+			"not the target member %s. Check that `host` in this machine's agent.yaml names this machine. Then check "+
+			"the member's `node_id` in the Quorate configuration", move.localNode, task.Target.Member)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err
@@ -141,7 +141,7 @@ func (c *Config) ClearConstraints(ctx context.Context) error {
 	// Exit code 105 (CRM_EX_NOSUCH) means that no such constraint exists.
 	if err != nil && hook.ExitCode(err) != 105 {
 		return fmt.Errorf("cannot remove the temporary Pacemaker constraints whose IDs start with %s. They expire "+
-			"automatically when the timeout of the recovery plan step has passed. Cause: %w",
+			"automatically after the step's timeout. Cause: %w",
 			constraintIDPrefix, err)
 	}
 	return nil

@@ -211,7 +211,7 @@ func (c *Config) baseCommand() []string {
 func (c *Config) runPgBackRest(ctx context.Context, command string, args ...string) (string, error) {
 	out, err := c.runAsUser(ctx, slices.Concat(c.baseCommand(), []string{command}, args)...)
 	if err != nil {
-		err = fmt.Errorf("%s: %w", command, err)
+		err = fmt.Errorf("while running `pgbackrest %s`: %w", command, err)
 	}
 	return out, err
 }

@@ -99,10 +99,10 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	})
 	existedBefore := func(name string) bool { return slices.Contains(before.histories, name) }
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
-		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. "+
-			"If the test created it, production standbys could wrongly follow that timeline. "+
-			"If production had a failover or switchover during the test, keep the file. "+
-			"Otherwise, remove the file from %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
+		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. Keep "+
+			"the file if production had a failover or switchover during the test. Otherwise, production standbys "+
+			"could wrongly follow the test's timeline, so remove the file from %s before a standby "+
+			"restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{
 			Rule:    "restore.archive",
 			Verdict: api.VerdictNo,
@@ -161,8 +161,9 @@ func (c *Config) restoreAndVerify(
 // if the copy may still be running.
 func (c *Config) CleanUp(ctx context.Context) error {
 	if running, err := c.isCopyRunning(ctx); err != nil {
-		return fmt.Errorf("the restore test did not remove its copy of the database, because the copy may still be "+
-			"running. Cause: %w", err)
+		return fmt.Errorf("the restore test did not remove its copy of the database, which may still be running. "+
+			"Stop any PostgreSQL server that runs in %s, and then remove that directory. The agent could not check "+
+			"for such a server: %w", c.scratchPath("data"), err)
 	} else if running {
 		version, _ := os.ReadFile(c.scratchPath("data/PG_VERSION"))
 		pgCtl := c.programPath(strings.TrimSpace(string(version)), "pg_ctl")

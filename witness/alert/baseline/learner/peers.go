@@ -156,7 +156,7 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			c.Witness = from
 			c.NextSteps = []api.Remedy{
 				{
-					Text:    "compare the measurement with its usual value, as recorded by witness " + from + ":",
+					Text:    "see whether the value is still abnormal on witness " + from + ":",
 					Command: "witnessctl check baselines " + found.Name,
 				},
 			}

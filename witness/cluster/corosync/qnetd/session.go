@@ -345,13 +345,14 @@ func (c *session) submitOp(op corosync.QnetdOp, done func(corosync.QnetdReply)) 
 		}
 		switch {
 		case err != nil:
-			c.server.recordRejection(c.addr, "cannot commit to the Raft log")
+			c.server.recordRejection(c.addr, "the witness cannot commit qdevice messages to the Raft log")
 			c.dropConn(corosync.EndDropped, "cannot commit to the Raft log: "+err.Error())
 		case done == nil:
 			// A newer connection of the node has replaced the session, or the leader has expired
 			// it.
 		case r.SessionGone:
-			c.dropConn(corosync.EndDropped, "the session is no longer valid"+textutil.ReasonSuffix(r.Reason))
+			c.dropConn(corosync.EndDropped, "the witnesses refused or ended the "+
+				"session"+textutil.ReasonSuffix(r.Reason))
 		default:
 			done(r)
 			// This also sends a vote that had to wait for this reply.

@@ -35,10 +35,12 @@ func (b *Ballot) decideFFSplit(result *Result) {
 		}
 	}
 	if best < 0 {
-		result.addStep("vote.selected", false, "no partition is eligible for the vote")
+		result.addStep("vote.selected", false, "no partition is eligible for the vote. "+
+			"A partition needs at least half of the configured nodes")
 	} else {
 		result.Selected = sortedUnique(b.Clients[best].Members)
-		result.addStep("vote.selected", true, "the partition of nodes %s is selected", formatNodeIDs(result.Selected))
+		result.addStep("vote.selected", true, "the partition with node IDs %s wins the vote",
+			formatNodeIDs(result.Selected))
 	}
 	for i := range b.Clients {
 		// These are only the desired votes. The state machine holds the ACKs back until every NACK
@@ -120,11 +122,11 @@ func (b *Ballot) partitionScore(i int) (score, active int) {
 func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	client := &b.Clients[i]
 	size, half := len(client.Members), len(client.ConfigNodes)/2
-	part := "the partition of nodes " + formatNodeIDs(client.Members)
+	part := "the partition with node IDs " + formatNodeIDs(client.Members)
 	// A minority gets no vote even if no other partition is connected, because the majority may
 	// keep running without the quorum device.
 	if len(client.ConfigNodes)%2 == 1 || size != half {
-		return size > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes",
+		return size > half, "vote.majority", fmt.Sprintf("%s has %d of %d configured nodes. A majority wins the vote",
 			part, size, len(client.ConfigNodes))
 	}
 	score, active := b.partitionScore(i)
@@ -135,7 +137,7 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	case score != bestScore:
 		return score > bestScore, "vote.score", fmt.Sprintf("%s has exactly half of the nodes. The half with the "+
 			"higher score gets the vote. This half scores %d, and the other half scores %d. "+
-			"A connected node scores 2 if its qdevice heuristics pass, 0 if they fail, and 1 otherwise",
+			"A connected node scores 2 if its qdevice heuristics pass, 0 if they fail, and 1 if it reports no result",
 			part, score, bestScore)
 	case active != bestActive:
 		return active > bestActive, "vote.active", fmt.Sprintf("%s has exactly half of the nodes. The half with more "+

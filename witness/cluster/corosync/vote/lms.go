@@ -68,7 +68,7 @@ func (b *Ballot) selectACKedNodes(r *Result) {
 		r.addStep("vote.selected", false, "no partition is eligible for the vote now")
 		return
 	}
-	r.addStep("vote.selected", true, "the partition of nodes %s is selected", formatNodeIDs(r.Selected))
+	r.addStep("vote.selected", true, "the partition with node IDs %s wins the vote", formatNodeIDs(r.Selected))
 }
 
 // hasRingConflict reports whether client i, which is in ring, shares a membership with a client in
@@ -157,7 +157,7 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 	}
 	for _, p := range parts {
 		result.addStep("vote.partitions", true,
-			"the partition with ring ID %s has %d connected nodes and a score of %d. "+
+			"the partition with ring ID %s has %d connected nodes and a score of %d (higher is better). "+
 				"The score is based on the number of connected nodes and on the results of their qdevice heuristics",
 			p.ring, p.connected, p.score)
 	}
@@ -266,7 +266,8 @@ func (b *Ballot) decideTwoNodeLMS(result *Result) {
 		case b.hasRingConflict(i, client.Ring):
 			result.Stable = false
 			result.Votes[i] = WaitForReply
-			result.addStep("vote.stable", false, "node %d and the other node do not see the same membership yet",
+			result.addStep("vote.stable", false, "node %d must wait for the vote until both nodes see the same "+
+				"membership",
 				client.ID)
 		case otherIndex >= 0 && b.isNewcomer(i, client.Ring):
 			result.Votes[i], result.Transient[i] = NACK, true
@@ -277,7 +278,8 @@ func (b *Ballot) decideTwoNodeLMS(result *Result) {
 			// vote even if its heuristics fail.
 		case len(client.Members) == 2:
 			result.Votes[i] = ACK
-			result.addStep("vote.majority", true, "node %d sees both nodes", client.ID)
+			result.addStep("vote.majority", true, "node %d gets the vote, because it can reach the other node",
+				client.ID)
 		case otherIndex < 0:
 			result.Votes[i] = ACK
 			result.addStep("vote.active", true, "node %d is the only connected node", client.ID)
@@ -301,12 +303,12 @@ func (b *Ballot) breakTwoNodeSplit(r *Result, c, other *Client) Vote {
 	if c.Heuristics.preferenceRank() == other.Heuristics.preferenceRank() {
 		preferred := b.TieBreaker.preferredNode([]uint32{c.ID, other.ID})
 		ok = preferred == c.ID
-		r.addStep("vote.tie-breaker", ok, "the two nodes cannot reach each other and rank equally, "+
-			"so the tie breaker node %d gets the vote",
+		r.addStep("vote.tie-breaker", ok, "the two nodes cannot reach each other, and their qdevice heuristics "+
+			"favor neither. The tie breaker gives the vote to node %d",
 			preferred)
 	} else {
 		r.addStep("vote.score", ok,
-			"the two nodes cannot reach each other, so their qdevice heuristics decide. "+
+			"the two nodes cannot reach each other, so the node with the better heuristics gets the vote. "+
 				"The result is %[2]s on node %[1]d and %[4]s on node %[3]d", c.ID,
 			c.Heuristics, other.ID, other.Heuristics)
 	}

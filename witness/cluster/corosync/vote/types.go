@@ -204,7 +204,8 @@ func Decide(b *Ballot) Result {
 	case TwoNodeLMS:
 		b.decideTwoNodeLMS(&r)
 	default:
-		r.addStep("vote.algorithm", false, "the algorithm %s is not supported", b.Algorithm)
+		r.addStep("vote.algorithm", false, "the qdevice algorithm `%s` is not supported. In corosync.conf, "+
+			"set `algorithm` to `ffsplit` or `lms`", b.Algorithm)
 	}
 	return r
 }

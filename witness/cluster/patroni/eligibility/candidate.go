@@ -190,7 +190,7 @@ func (c *Cluster) checkQuorum(m *Member) error {
 		return errNoSynchronousStandby
 	}
 	return fmt.Errorf("it might be missing commits. "+
-		"Patroni cannot check this, because too few of the synchronous standbys (%s) are running",
+		"Patroni must compare its WAL position with the synchronous standbys (%s), but too few of them are running",
 		strings.Join(c.Sync.Standbys, " and "))
 }
 
@@ -219,7 +219,7 @@ func (c *Cluster) checkNoDivergedMemberAhead(m *Member) error {
 		if errors.Is(c.CheckNotDiverged(other), errDiverged) {
 			//nolint:staticcheck // The message starts with a proper name.
 			return fmt.Errorf("Patroni will not promote it while %s has more WAL. "+
-				"However, the data of %[1]s has diverged from the primary",
+				"%[1]s cannot be promoted either, because its data has diverged from the primary",
 				other.Name)
 		}
 	}

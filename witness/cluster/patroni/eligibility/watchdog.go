@@ -21,7 +21,7 @@ const minSafetyMargin = 5
 func (t Tags) WatchdogMargin() (int64, error) {
 	section, ok := t[WatchdogTag].(map[string]any)
 	if !ok {
-		return 0, errors.New("the Patroni tag " + WatchdogTag + " has no watchdog settings")
+		return 0, errors.New("the tag " + WatchdogTag + " in patroni.yml is missing or has no watchdog settings")
 	}
 	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
 	if mode := strings.ToLower(looseValue{section["mode"]}.asText()); mode != "required" && mode != "require" {

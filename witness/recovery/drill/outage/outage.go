@@ -91,7 +91,7 @@ func (l *OutageSimulator) Run(ctx context.Context) error {
 			case step == drill.StepServe:
 				// The drill takes this witness to be offline already, but this process never left.
 				handledExecution = run.Execution
-				l.abortDrill(run, "the witness was restarted")
+				l.abortDrill(run, "that witness was restarted")
 			case l.Node.View().WitnessHealth().Status.OK():
 				// This witness also finds that the others can work without it.
 				handledExecution = run.Execution
@@ -139,7 +139,7 @@ func (l *OutageSimulator) isStateCurrent(ctx context.Context) bool {
 func (l *OutageSimulator) abortDrill(run *drill.Run, reason string) {
 	who := entry.Attribution{
 		By:     "witness " + l.Node.Name(),
-		Reason: "the witness came back online early, because " + reason,
+		Reason: "the simulated outage of " + l.Node.Name() + " had to end early, because " + reason,
 	}
 	l.Aborts.QueueAbort(recovery.Abort{Execution: run.Execution, By: who.By, Reason: who.Reason}, who)
 }

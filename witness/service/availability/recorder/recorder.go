@@ -180,7 +180,8 @@ func (r *Recorder) fetchObservations(
 func (r *Recorder) HandleRPC(_ context.Context, _ string, request []byte) ([]byte, error) {
 	var p period
 	if json.Unmarshal(request, &p) != nil {
-		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request for availability data")
+		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request for service "+
+			"availability statistics. Check that all witnesses run the same Quorate version")
 	}
 	timelines := r.Observed()
 	losses := r.quorumLosses()

@@ -103,7 +103,7 @@ function chooseAdvice(incident) {
   const clusterSteps = isHostOrSite && incident.clusters.find(c => c.health.next_steps)?.health.next_steps
   const steps = (clusterSteps || incident.conditions.find(c => c.next_steps)?.next_steps) ?? []
   if (worst?.health.status === 'suspect' && !worst.health.next_steps) {
-    return { text: `The witnesses have not decided on a failover yet. Check the primary of ${worst.name}.`, steps: [] }
+    return { text: `The witnesses have not decided on a failover yet. Meanwhile, check whether the primary of ${worst.name} is running and reachable.`, steps: [] }
   }
   const areAllRunning = worst && incident.clusters.every(c => isRunning(c.health) && !c.unobserved)
   if (!isHostOrSite || !areAllRunning) return { steps }
@@ -221,8 +221,8 @@ export function Incident({ incident, serviceStatuses }) {
       <div>
         <h3>Impact</h3>
         ${isAboutAvailability(incident) && incident.clusters.length > 0 ? renderClusters(incident) : html`<p>${advice.impact ?? describeImpact(incident)}</p>`}
-        ${renderClusterNames('Without failsafe mode', incident.without_failsafe)}
-        ${renderClusterNames('With failsafe mode', incident.with_failsafe)}
+        ${renderClusterNames('Clusters without failsafe mode', incident.without_failsafe)}
+        ${renderClusterNames('Clusters with failsafe mode', incident.with_failsafe)}
         ${incident.with_failsafe && html`<p>In failsafe mode, a primary keeps running only while it reaches all its replicas.</p>`}
         ${isAboutAvailability(incident) && incident.services.length > 0 && html`<h3>Services</h3>${renderServices(incident.services, serviceStatuses)}`}
       </div>

@@ -88,9 +88,11 @@ export const renderNextSteps = steps => steps?.map(renderStep)
 // renderRescueHelp explains how to save the writes that only a former primary has.
 const renderRescueHelp = () => html`<details class="more"><summary>How to copy the data first</summary>
   <p>Copy or snapshot the disk while the host is off. Unless the cluster has <code>power_on: manual</code>, the
-    witnesses can power a fenced host on automatically.</p>
-  <p>To boot without the database instead, add <code>systemd.mask=patroni.service</code> to the kernel command line in
-    the boot menu. Without Patroni, mask <code>witness-agent</code> and the database service. If the host is still
+    witnesses can power a fenced host on automatically. To prevent that, fence the host yourself, even if it is off.</p>
+  <p>If you must boot the host to copy the data, keep the database from starting.
+    Add <code>systemd.mask=patroni.service</code> to the kernel command line in
+    the boot menu. If the cluster does not use Patroni,
+    mask <code>witness-agent</code> and the database service. If the host is still
     running, stop those services before you reconnect it.</p>
 </details>`
 

@@ -49,7 +49,7 @@ export function Change({ names: [id] }) {
       change &&
       html`<section><h2>Differences</h2>
       ${renderDifferences(response.body)}
-      ${losses.map(l => html`<p>${renderStatus('warning')} ${l.kind} ${l.name} is in use: ${l.current_state}. If this change is applied: ${l.text}</p>`)}
+      ${losses.map(l => html`<p>${renderStatus('warning')} ${l.kind} ${l.name} is in use: ${l.current_state}. If this change is applied, ${l.text}</p>`)}
       ${freezes.length > 0 && html`<p>${renderStatus('blocked')} This change cannot take effect during the current change freeze (${freezes.join(', ')}).</p>`}
       ${renderDecisions(change, freezes.length > 0)}
     </section>`

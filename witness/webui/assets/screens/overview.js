@@ -158,10 +158,10 @@ const renderPausedPlan = ({ execution, text }) => html`
 function renderAllClear({ status_counts: counts }, hasReceivers) {
   const total = sum(Object.values(counts))
   const others = total - (counts.protected ?? 0)
-  return html`<${IncidentFrame} title="No action is required" tone=${others ? 'idle' : 'good'}>
+  return html`<${IncidentFrame} title="No failure is detected" tone=${others ? 'idle' : 'good'}>
     <p>${
       others
-        ? html`No failure is detected. ${link('#/clusters', `${others} of ${formatCount(total, 'cluster')}`)} ${others === 1 ? 'is' : 'are'} not fully protected. See the ${link('#/setup', 'setup checklist')}.`
+        ? html`${link('#/clusters', `${others} of ${formatCount(total, 'cluster')}`)} ${others === 1 ? 'is' : 'are'} not fully protected. See the ${link('#/setup', 'setup checklist')}.`
         : 'Every cluster is running, and would fail over automatically if its primary failed.'
     }</p>
     ${!hasReceivers && html`<p>No operator would be notified of a failure, because no alert receiver is configured.</p>`}

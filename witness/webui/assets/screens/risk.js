@@ -21,7 +21,7 @@ export function Risks({ params }) {
         periods,
         complete,
       }) => html`
-      ${periods.length > 0 && !complete && html`<p>${renderStatus('warning')} Some risks may be missing from this list. The risk history has reached its size limit, or the witnesses have been restored.</p>`}
+      ${periods.length > 0 && !complete && html`<p>${renderStatus('warning')} This history may be incomplete, because it reached its size limit or the witnesses were restored from a backup.</p>`}
       <${Shortened} rows=${periods.toReversed()} limit=${10}>${rows => html`
         <${Table} rows=${rows} empty="No risk has been recorded. A risk is recorded after it has existed for one minute." columns=${{
           Opened: p => html`<time>${formatTime(p.opened_at)}</time>`,
@@ -79,7 +79,7 @@ const renderRisks = (risks, renderMark) =>
     <details><summary>Remedy and details</summary>
       ${renderNextSteps([{ text: risk.remedy, command: risk.command }])}
       ${risk.details?.map(text => html`<p><small>${text}</small></p>`)}
-      ${risk.related && html`<p>The loss of these components has the same effect: ${joinFirst(risk.related, componentLink)}</p>`}
+      ${risk.related && html`<p>This risk also applies to the loss of any of these components: ${joinFirst(risk.related, componentLink)}</p>`}
       ${risk.kind === 'single-point' && risk.component && html`<p>${link(whatIfURL([risk.component]), `What if ${risk.component} is lost?`)}</p>`}
     </details>
   </li>`,
