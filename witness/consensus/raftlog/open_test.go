@@ -1,10 +1,11 @@
 package raftlog
 
 import (
-	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/quorate/quorate/test/must"
 )
@@ -15,12 +16,12 @@ func TestInaccessibleLogIsNotCalledDamaged(t *testing.T) {
 		t.Skip("file permissions do not apply to root")
 	}
 	dir := t.TempDir()
-	must.NoError(t, must.Get(Open(dir))(t).Close())
+	must.NoError(t, must.Get(Open(dir, hclog.NewNullLogger()))(t).Close())
 	files := must.Get(filepath.Glob(filepath.Join(dir, logDirName, "*")))(t)
 	must.Equal(t, len(files) > 0, true, "the log has files")
 	for _, file := range files {
-		must.NoError(t, os.Chmod(file, fs.FileMode(0)))
-		_, err := Open(dir)
+		must.NoError(t, os.Chmod(file, 0))
+		_, err := Open(dir, hclog.NewNullLogger())
 		if err == nil {
 			t.Fatalf("the log was opened without access to %s", file)
 		}
