@@ -94,7 +94,7 @@ func (h *commitNotifier) AppendEntries(
 // would receive no entries for that long, so the cluster could not survive another failure.
 func (h *commitNotifier) awaitFollower(name string) {
 	lead, failedAt := h.node.leadership.Load(), time.Now()
-	for lead != nil && !lead.transferStarted.Load() && h.node.isMember(name) {
+	for lead != nil && lead.transfers.Load() == 0 && h.node.isMember(name) {
 		hasResponded := h.node.peers.get(name).lastAppendResponse.After(failedAt)
 		if hasResponded || !tick.Sleep(lead.ctx, maxCommitDelay) {
 			return

@@ -282,12 +282,16 @@ func TestOverloadedLeaderExtendsLeasesAfterALossOfContact(t *testing.T) {
 	})
 }
 
+// A failed transfer of the leadership must not slow down a follower that returns later.
 func TestReturningFollowerCatchesUpAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
 		for _, seconds := range []time.Duration{15, 25, 40} {
 			name := l.follower().name
 			l.stop(name)
+			if seconds > 15 && l.leader().TransferLeadership(t.Context(), name) == nil {
+				t.Fatal("a stopped witness became the leader")
+			}
 			l.put("/k", "v")
 			time.Sleep(seconds * time.Second)
 			began := time.Now()

@@ -34,9 +34,10 @@ type leadership struct {
 
 	resetter checkpointResetter
 
-	// transferStarted ends the waiting in commitNotifier.awaitFollower. Raft rejects all writes
-	// during a transfer, and a transfer can wait for the goroutine that awaitFollower blocks.
-	transferStarted atomic.Bool
+	// transfers counts the leadership transfers in progress, during which
+	// commitNotifier.awaitFollower must not wait. Raft rejects all writes during a transfer, and a
+	// transfer can wait for the goroutine that awaitFollower blocks.
+	transfers atomic.Int32
 
 	work chan func() // work passes functions to the serveWork goroutines.
 
@@ -206,7 +207,7 @@ func (n *Node) leadTerm(lead *leadership, raftNode *raft.Raft) {
 			break
 		}
 		n.opts.Log.Warn("this witness was elected Raft leader, but cannot commit its first log entry yet. "+
-			"It retries automatically", "term", lead.term, "err", err)
+			"It retries for as long as it is the leader", "term", lead.term, "err", backgroundCause(err))
 		if !retry.Sleep(lead.ctx, 50*time.Millisecond) {
 			return
 		}

@@ -152,7 +152,8 @@ func (n *Node) transferLeadershipTo(ctx context.Context, raftNode *raft.Raft, na
 		return nil
 	}
 	if lead := n.leadership.Load(); lead != nil {
-		lead.transferStarted.Store(true)
+		lead.transfers.Add(1)
+		defer n.background.start(func() { n.awaitEndOfTransfer(lead, raftNode) })
 	}
 	if name == "" {
 		return transferError(n.awaitFuture(ctx, raftNode.LeadershipTransfer()))
@@ -163,6 +164,17 @@ func (n *Node) transferLeadershipTo(ctx context.Context, raftNode *raft.Raft, na
 	}
 	future := raftNode.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))
 	return transferError(n.awaitFuture(ctx, future))
+}
+
+// awaitEndOfTransfer stops counting a transfer once Raft accepts writes again. Raft can report the
+// failure of a transfer before it has stopped working on that transfer.
+func (n *Node) awaitEndOfTransfer(lead *leadership, raftNode *raft.Raft) {
+	for retry.Sleep(lead.ctx, n.opts.HeartbeatTimeout) {
+		if n.awaitFuture(lead.ctx, raftNode.Barrier(0)) == nil {
+			lead.transfers.Add(-1)
+			return
+		}
+	}
 }
 
 // transferError converts an error from a leadership transfer into a no-quorum error, and returns
