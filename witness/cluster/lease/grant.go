@@ -228,7 +228,8 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	// Rule 1: No member replaces a primary that has reported writes which bypassed replication,
 	// because positions do not reveal them. A member that excludes itself is not promoted either.
 	if replacesPrimary && latest.Unreplicated != "" {
-		return fmt.Errorf("it may be missing writes from %s: %s", latest.Member, latest.Unreplicated)
+		return fmt.Errorf("it may be missing writes from %s. "+
+			"The agent of %[1]s reported: %[2]s", latest.Member, latest.Unreplicated)
 	}
 	if replacesPrimary && candidate.Report.NoFailover != "" {
 		return errors.New(candidate.Report.NoFailover)
@@ -238,7 +239,7 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 	// may lack the whole epoch or have diverged, however high its position is.
 	if candidate.LastFollowedEpoch < latest.Epoch {
 		return fmt.Errorf("it has not yet replicated from the latest primary %s (epoch %d)%s",
-			latest.Member, latest.Epoch, textutil.ReasonSuffix(candidate.Report.LinkError))
+			latest.Member, latest.Epoch, linkErrorSuffix(candidate))
 	}
 
 	// Rule 3: The member has not been disconnected or lagging for longer than max_lag_time.
@@ -425,10 +426,9 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
-		return fmt.Errorf("it has not reported a fresh replication position since the old primary (epoch %d) "+
-			"lost its role. Wait for the agent's next report. A custom client must read the position again and "+
-			"send it "+
-			"with `after: %[1]d`",
+		return fmt.Errorf("it has not reported a fresh replication position since the old primary lost its role. "+
+			"witness-agent does so automatically. "+
+			"If you use your own lease API client, read the position again and send it with `after: %d`",
 			c.Epoch)
 	}
 
@@ -594,12 +594,22 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 	for _, grouped := range s.ColocationGroup(c) {
 		if grouped.Primary != "" && grouped.PrimaryHost != host {
 			return fmt.Errorf("the primary of cluster %s is on %s. "+
-				"This cluster is in the same colocation group, so its primary must run on that host too",
+				"All primaries of the colocation group must run on that host",
 				grouped.Name, grouped.PrimaryHost)
 		}
 	}
 	if groupHasPrimary(s, c) {
 		return nil
+	}
+	// After a restore, only the members' reports show which host has the newest data.
+	for _, grouped := range s.ColocationGroup(c) {
+		if !isRestored(grouped) {
+			continue
+		}
+		if err := checkAllMembersReported(s, grouped, grouped.Spec.MemberOn(host).Name); err != nil {
+			return fmt.Errorf("the colocated cluster %s cannot promote its member on %s. Cause: %w",
+				grouped.Name, host, err)
+		}
 	}
 	return checkEligibleForGroup(s, c, host)
 }

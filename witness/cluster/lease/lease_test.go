@@ -120,7 +120,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 	env.expireSessions("job/a")
 	env.advanceTime(time.Hour)
 	env.runDecisions("")
-	env.expectPrimary("job", "a", "Cluster job requires self-fencing (such as a watchdog)")
+	env.expectPrimary("job", "a", "cannot rely on a hardware watchdog to stop it")
 }
 
 func TestSoftwareSelfFencingIsAnAssumption(t *testing.T) {
@@ -155,7 +155,7 @@ func TestOnlyTheMostAdvancedReplicaIsPromoted(t *testing.T) {
 	env := newDatabase(t, "abc", "")
 	env.expireAndFence("db/a")
 	env.expectAcquire("db/b", replicaReport(11, 0, 0),
-		"fresh replication position since the old primary (epoch 1) lost its role")
+		"fresh replication position since the old primary lost its role")
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "c has not reported its final replication position")
 	env.expectRenewal("db/c", replicaReport(12, 0, 1), api.LeaseActionAcquire)
 	env.expectAcquire("db/b", replicaReport(11, 0, 1), "Its replication position is h:11, but c had reached h:12")
@@ -195,7 +195,7 @@ func TestADivergedFormerPrimaryIsNotPromoted(t *testing.T) {
 	env.ExpectEvent("data-lost", "is missing data that a had. This affects rows 11 to 99")
 	forked.LostWrites = "possibly row 100"
 	env.MustApply(env.newUpdate("db/a", forked))
-	env.ExpectEvent("data-lost", "may be missing data that a had. This affects possibly row 100")
+	env.ExpectEvent("data-lost", "may be missing data that a had. This may affect row 100")
 }
 
 func TestAnEpochThatWasNotUsed(t *testing.T) {
@@ -322,6 +322,20 @@ func TestRestoreKeepsThePrimary(t *testing.T) {
 
 	// The primary of an outdated backup does not delay a member that has newer data.
 	restoreWhileSteppingDown(9).expectAcquire("db/b", replicaReport(10, 0, 0), "holds")
+}
+
+func TestRestoreKeepsAColocationGroupWithItsNewestData(t *testing.T) {
+	inGroup := func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" }
+	env := newTestEnv(t, leaseSpec("db", "ab", inGroup), leaseSpec("job", "ab", inGroup))
+	env.DoAtIndex(1<<40, env.RestoreCommand("w1"))
+	for _, who := range []string{"db/a", "db/b", "job/a", "job/b"} {
+		env.expectAcquire(who, lease.MemberReport{}, "") // This opens the session.
+	}
+	env.MustApply(env.newUpdate("db/a", replicaReport(9, 0, 0)))
+	env.MustApply(env.newUpdate("db/b", replicaReport(10, 0, 0)))
+	env.expectAcquire("job/a", ready, "missing data")
+	env.expectAcquire("job/b", ready, "holds")
+	env.expectAcquire("db/b", replicaReport(10, 0, 0), "holds")
 }
 
 func TestPreferredSite(t *testing.T) {
