@@ -134,7 +134,7 @@ func addPools(zones []Zone, zonePosition map[string]int, pools []PoolView) []err
 func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	apex := fqdn(spec.Name)
 	if err := checkName(apex, false); err != nil {
-		return nil, []error{fmt.Errorf("zone %q cannot be served: %w", spec.Name, err)}
+		return nil, []error{fmt.Errorf("zone %q cannot be served. Cause: %w", spec.Name, err)}
 	}
 	zone := &Zone{
 		Name:        apex,

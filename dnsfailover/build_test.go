@@ -134,7 +134,7 @@ func TestBuildOmitsInvalidEntries(t *testing.T) {
 		`member "node.with.dots" gets no DNS name`, `name "replica" is reserved`, `cluster "pg" of zone `+
 			`example.test. appears twice`,
 		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `unknown value "sometimes". `+
-			`The DNS name of the primary uses the default value instead`,
+			`The setting is ignored for the DNS name of the primary`,
 		"requires a fallback address, but none is set",
 	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")

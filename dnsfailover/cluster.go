@@ -138,13 +138,13 @@ func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePoli
 	for i, value := range []*Policy{&policy.WhenEmpty, &policy.WhenStale} {
 		field := [...]string{"when_empty", "when_stale"}[i]
 		if !value.isKnown() {
-			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` has the unknown value %q. The DNS name of the %s "+
-				"uses the default value instead", b.view.Name, field, *value, role))
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s` has the unknown value %q. The setting is ignored "+
+				"for the DNS name of the %s", b.view.Name, field, *value, role))
 			*value = ""
 		}
 		if *value == PolicyFixed && len(policy.Fallback) == 0 {
 			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s: fixed` requires a fallback address, but none is "+
-				"set. Until you set one, the DNS name of the %s uses the default value instead",
+				"set. Until you set one, `%[2]s` is ignored for the DNS name of the %[3]s",
 				b.view.Name, field, role))
 			*value = ""
 		}

@@ -98,7 +98,8 @@ func checkExtraValues(zone, owner, target string, data map[string]string) []erro
 				continue
 			}
 			if _, err := parseValue(zone, key.name, key.typ, 0, value); err != nil {
-				errs = append(errs, fmt.Errorf("%s: invalid %s record in `dns_records`: %w", target, declared, err))
+				errs = append(errs, fmt.Errorf("%s: invalid %s record in `dns_records`. Cause: %w",
+					target, declared, err))
 			}
 		}
 	}

@@ -102,11 +102,11 @@ func TestClusterDataErrors(t *testing.T) {
 		`pg1: NS records are not supported`,
 		"pg1: `dns_records` key \"a b MX\"",
 		"CNAME cannot coexist with other records at primary.pg.example.test.",
-		"pg1: invalid MX record in `dns_records`: value \"mail\" cannot be parsed: bad MX Pref: \"mail\"\n",
+		"pg1: invalid MX record in `dns_records`. Cause: value \"mail\" cannot be parsed: bad MX Pref: \"mail\"\n",
 		"the SRV record _postgresql._tcp.primary.pg.example.test. cannot be set in `dns_records`. " +
 			"Quorate generates this SRV record from the members' ports",
 		"pg2: `dns_records` key \"WHAT\"",
-		"pg2: invalid x CNAME record in `dns_records`: value \"b b\"",
+		"pg2: invalid x CNAME record in `dns_records`. Cause: value \"b b\"",
 		"coexist with other records at x.primary.pg.example.test.",
 	} {
 		if strings.Count(all.String(), want) != 1 {

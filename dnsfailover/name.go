@@ -89,7 +89,7 @@ func isWithin(name, zone string) bool {
 // contain only letters, digits, hyphens and underscores, although DNS allows more.
 func checkLabel(label string) error {
 	if label == "" {
-		return errors.New("the name has an empty label (a label is the part of a DNS name between two dots)")
+		return errors.New("the name has an empty label. Check for an extra dot")
 	}
 	if len(label) > 63 {
 		return fmt.Errorf("label %q has %d characters, but the limit is 63", label, len(label))
@@ -115,7 +115,7 @@ func checkName(name string, wildcard bool) error {
 		return errors.New("the DNS root (.) is not allowed as a name")
 	}
 	if len(trimmed) > 253 {
-		return fmt.Errorf("name %q has %d characters, but the limit is 253", name, len(trimmed))
+		return fmt.Errorf("the name has %d characters, but the limit is 253. Shorten %q", len(trimmed), name)
 	}
 	for i, label := range strings.Split(trimmed, ".") {
 		if i == 0 && wildcard && label == "*" {
@@ -148,7 +148,8 @@ func checkOwner(name string) error {
 		return fmt.Errorf("name %q: the wildcard label * is allowed only as the first label", name)
 	}
 	if _, err := dns.PackDomainName(name, make([]byte, 256), 0, nil, false); err != nil {
-		return fmt.Errorf("name %q is too long. The limits are 63 characters per label and 255 bytes in total", name)
+		return fmt.Errorf("the name is too long. The limits are 63 characters per label and 255 bytes in total. "+
+			"Shorten %q", name)
 	}
 	return nil
 }

@@ -279,7 +279,7 @@ func TestPoolErrors(t *testing.T) {
 		{"x", with("a b MX", "1 a"), "Use a record type"},
 		{"x", with("WHAT", "1 a"), "Use a record type"},
 		{"x", with("CNAME", "b"), "CNAME cannot coexist"},
-		{"x", with("MX", "mail"), "target a: invalid MX record in `dns_records`: value \"mail\""},
+		{"x", with("MX", "mail"), "target a: invalid MX record in `dns_records`. Cause: value \"mail\""},
 		{"mail", a, "record mail.example.test. A conflicts with DNS pool p"},
 		{"www", a, "record www.example.test. CNAME conflicts with DNS pool"},
 		{"x.sub", a, "sub.example.test. NS conflicts with DNS pool"},

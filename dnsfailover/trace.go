@@ -93,7 +93,8 @@ func (ix *index) traceQuery(name, typ string, age time.Duration, client netip.Ad
 			a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
 	if a.dropOverUDP {
-		t.ExtendedError += ". The witness sends this response over TCP, and does not respond over UDP"
+		t.ExtendedError += ". Because of `when_stale: drop`, the witness ignores UDP queries and sends this " +
+			"response only over TCP"
 	}
 	t.Steps = append(t.Steps, ix.traceName(q.Name, qtype))
 	for _, rr := range a.answer {

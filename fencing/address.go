@@ -55,10 +55,17 @@ func CheckRemoteIP(ip netip.Addr) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w: %s is %s. To allow a fence device at this address, set `fencing: {allow_local: "+
-		"true}` in witnessd.yaml",
-		ErrPermanent, ip, description)
+	return addressError(fmt.Sprintf("%s is %s. To allow a fence device at this address, set `fencing: {allow_local: "+
+		"true}` in witnessd.yaml", ip, description))
 }
+
+// addressError is an [ErrPermanent] whose text omits that marker, because it also reaches users
+// through code that does not remove the marker.
+type addressError string
+
+func (e addressError) Error() string { return string(e) }
+
+func (addressError) Unwrap() error { return ErrPermanent }
 
 // isMetadataAddress reports whether a cloud metadata service, which serves secrets, may be at ip.
 func isMetadataAddress(ip netip.Addr) bool {
@@ -72,8 +79,7 @@ func isMetadataAddress(ip netip.Addr) bool {
 // of a cloud.
 func DenyMetadataAddresses(_ context.Context, _, address string, _ syscall.RawConn) error {
 	if ap, err := netip.ParseAddrPort(address); err == nil && isMetadataAddress(ap.Addr().Unmap().WithZone("")) {
-		return fmt.Errorf("connections to %s are not allowed because it is a link-local or cloud metadata address",
-			ap.Addr())
+		return fmt.Errorf("the connection is not allowed. %s is a link-local or cloud metadata address", ap.Addr())
 	}
 	return nil
 }
@@ -146,7 +152,7 @@ func DialControl(ctx context.Context, _, address string, _ syscall.RawConn) erro
 	}
 	ap, err := netip.ParseAddrPort(address)
 	if err != nil {
-		return fmt.Errorf("%w: %q is not a valid address", ErrPermanent, address)
+		return addressError(fmt.Sprintf("%q is not a valid address", address))
 	}
 	return CheckRemoteIP(ap.Addr())
 }

@@ -14,7 +14,7 @@ import (
 
 // During a site failure the fence device is unreachable and its settings are correct.
 func TestAdviceFitsTheFailure(t *testing.T) {
-	const unreachable, settings, check = "is unreachable", "Correct the device settings", "Check the fence device"
+	const unreachable, settings, check = "is unreachable", "Resolve the problem with", "Check the fence device"
 	noRoute := errors.New("no route to host")
 	for name, c := range map[string]struct {
 		readErr func(since time.Duration) error

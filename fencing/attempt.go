@@ -345,21 +345,22 @@ func (a *attempt) recordDeviceTime() {
 // number of commands to cause, and explains an Off reading that does not count.
 func (a *attempt) failureError(cause error) error {
 	if a.fencesStorage() {
-		return fmt.Errorf("%w (commands sent: %d, last state %q)",
-			cause, a.commandCount, clipText(a.lastReading.Raw, maxText))
+		return fmt.Errorf("%w. Last storage status: %q (commands sent: %d)",
+			cause, cmp.Or(clipText(a.lastReading.Raw, maxText), "unknown"), a.commandCount)
 	}
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The device reports off, but that is not enough, because no power-off command was "+
-			"accepted. The host may only be rebooting and could start again", cause)
+		cause = fmt.Errorf("%w. The host appears to be off, but no power-off command was accepted. The host may "+
+			"only be rebooting and could start again", cause)
 	}
 	state := string(a.lastReading.State)
 	if a.lastReading.State == PowerTransition {
 		state = "not settled"
 	}
+	details := ""
 	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {
-		state += fmt.Sprintf(", reported as %q", clipText(raw, maxText))
+		details = fmt.Sprintf(". Device status: %q", clipText(raw, maxText))
 	}
-	return fmt.Errorf("%w (power commands sent: %d, last state: %s)", cause, a.commandCount, state)
+	return fmt.Errorf("%w. Power commands sent: %d, last state: %s%s", cause, a.commandCount, state, details)
 }
 
 // withCause prefixes err with the reason why ctx has ended. It returns err unchanged if ctx has not

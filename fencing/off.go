@@ -112,7 +112,7 @@ type operation struct {
 	histories []History // histories belongs to the devices that were not tried yet.
 
 	unreachable   string // unreachable names the last device that did not respond or stopped responding.
-	misconfigured bool   // misconfigured is true if a device failed with ErrPermanent.
+	misconfigured string // misconfigured names the last device that failed with ErrPermanent.
 	// passiveFailures counts the failureReasons that come from a PassiveDevice.
 	passiveFailures int
 	// storageFailures counts the failureReasons that come from a StorageDevice.
@@ -174,7 +174,7 @@ func (op *operation) classifyFailure(r *deviceRun) {
 	case passive: // The error of a passive device already tells the operator what to do.
 		op.passiveFailures++
 	case errors.Is(r.err, ErrPermanent):
-		op.misconfigured = true
+		op.misconfigured = r.evidence.Device
 	case r.unresponsive:
 		op.unreachable = r.evidence.Device
 	}
@@ -192,13 +192,16 @@ func (op *operation) operatorAdvice() string {
 	if op.unreachable != "" {
 		advice += " Device " + op.unreachable + " is unreachable, so its site may be down or cut off from the network."
 	}
-	if op.misconfigured {
-		advice += " Correct the device settings or the privileges of the device's user, then fence again."
+	if op.misconfigured != "" {
+		advice += " Resolve the problem with device " + op.misconfigured + ", then fence again." +
+			" The cause may be the device settings or the privileges of the device's user."
 	}
 	onlyPassive := op.passiveFailures > 0 && op.passiveFailures == len(op.failureReasons)
 	switch {
 	case advice != "" || onlyPassive:
 		return advice
+	case len(op.failureReasons) == 0:
+		return " Check the power state of the host, then fence again."
 	case op.hasOnlyStorageFailures():
 		return " Check the health of the storage cluster, then fence again."
 	}
@@ -236,7 +239,7 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 		default:
 			op.failureReasons = append(op.failureReasons,
 				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing because "+
-					"of an internal error in Quorate. The driver did not specify what is off. Please report this bug",
+					"of an internal error in Quorate. Please report this bug (missing evidence kind)",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}

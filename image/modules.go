@@ -94,7 +94,7 @@ func readModule(file string) (*kernelModule, error) {
 	}
 	f, err := elf.NewFile(bytes.NewReader(data))
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the kernel module %s: %w", file, err)
+		return nil, fmt.Errorf("cannot read the kernel module %s. Cause: %w", file, err)
 	}
 	section := f.Section(".modinfo")
 	if section == nil {
@@ -102,7 +102,7 @@ func readModule(file string) (*kernelModule, error) {
 	}
 	info, err := section.Data()
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the kernel module %s: %w", file, err)
+		return nil, fmt.Errorf("cannot read the kernel module %s. Cause: %w", file, err)
 	}
 	m := &kernelModule{data: data}
 	for entry := range strings.SplitSeq(string(info), "\x00") {

@@ -108,7 +108,7 @@ func decodeEnvelope(raw []byte) (entry.Command, entry.Stamp, error) {
 	}
 	c, err := handler.Decode(env.Cmd)
 	if err != nil {
-		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of kind %q: %w", env.Kind, err)
+		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of kind %q. Details: %w", env.Kind, err)
 	}
 	var s entry.Stamp
 	if env.Stamp != nil {

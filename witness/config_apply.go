@@ -184,8 +184,9 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		settings, ok := settingsByScope[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the device secrets were not re-encrypted. The encryption key may have changed while `%s` of device "+
-					"%s was being processed. The Raft leader retries automatically", item.Setting, item.Device)
+				"the device secrets were not re-encrypted. The encryption key or a device may have changed. "+
+					"The Raft leader retries automatically. "+
+					"Affected setting: `%s` of device %s", item.Setting, item.Device)
 			return
 		}
 		if _, has := settings[item.Setting]; !has {

@@ -308,8 +308,9 @@ func (tx *applier) applyEditedConfig(c Configure) {
 	c.Config, fits = c.Config.applyEdits(tx.State.Config, upload.Edits)
 	if !fits || part.Number != len(edits) {
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"the configuration was not applied. The uploaded change is incomplete or was not prepared from "+
-				"configuration version %d. Apply it again",
+			"the configuration was not applied. "+
+				"The uploaded change is incomplete or does not match the stored configuration (version %d). "+
+				"Apply it again",
 			part.BaseVersion)
 		return
 	}

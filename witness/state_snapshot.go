@@ -184,7 +184,7 @@ func (s *State) toSnapshot() *snapshot {
 func Unmarshal(raw []byte) (*State, error) {
 	snap := snapshot{KV: kv.New()}
 	if err := json.Unmarshal(raw, &snap); err != nil {
-		return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
+		return nil, fmt.Errorf("cannot read the witness's saved state. Cause: %w", err)
 	}
 	if snap.Format != snapshotFormat {
 		return nil, fmt.Errorf("cannot read the witness's saved state. "+
@@ -246,7 +246,7 @@ func Unmarshal(raw []byte) (*State, error) {
 	}
 	for _, err := range loadErrors {
 		if err != nil {
-			return nil, fmt.Errorf("cannot read the witness's saved state: %w", err)
+			return nil, fmt.Errorf("cannot read the witness's saved state. Cause: %w", err)
 		}
 	}
 	return s, nil

@@ -30,9 +30,9 @@ func run() error {
 		}
 	}
 	arch := flag.String("arch", "amd64", "architecture: amd64, arm64 or arm")
-	bin := flag.String("bin", "bin", "directory with the static binaries for the architecture")
+	bin := flag.String("bin", "bin", "directory with the static Quorate binaries built for -arch")
 	out := flag.String("out", "", "output file (default out/quorate-ARCH.oci.tar)")
-	version := flag.String("version", "dev", "tag of the image")
+	version := flag.String("version", "dev", "container image tag")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(),
 			"mkimage builds a minimal OCI image from the static binaries, without a shell or package manager.\n\n"+

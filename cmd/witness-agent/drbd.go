@@ -74,7 +74,7 @@ func logFencePeerResult(code drbd.ExitCode, reason string) {
 	if err != nil {
 		return
 	}
-	_ = log.Warning(escape.Line(fmt.Sprintf("the DRBD fence-peer handler exits with code %d: %s", code, reason)))
+	_ = log.Warning(escape.Line(fmt.Sprintf("%s. DRBD fence-peer exit code: %d", reason, code)))
 	_ = log.Close()
 }
 
@@ -84,7 +84,7 @@ func logFencePeerResult(code drbd.ExitCode, reason string) {
 func fencePeer(ctx context.Context, handler drbd.Handler, path, name string) (drbd.ExitCode, string) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return drbd.ExitRefused, "DRBD is not allowed to write on this node, because the agent's configuration " +
+		return drbd.ExitRefused, "DRBD is not allowed to write on this node. The agent's configuration " +
 			"cannot be read: " + err.Error()
 	}
 	// Errors in the configuration matter only for the agent's next start. They must not keep I/O

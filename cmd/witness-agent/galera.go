@@ -79,7 +79,7 @@ func checkGaleraNodes(ctx context.Context, path string) (results []galeraCheck, 
 		if node, isGalera := lease.Driver.(*galera.Node); isGalera {
 			problems, err := node.Preflight(ctx)
 			if err != nil {
-				problems = append(problems, "the check is incomplete, because "+err.Error())
+				problems = append(problems, "the check is incomplete. Cause: "+err.Error())
 			}
 			results = append(results, galeraCheck{lease.Name, len(problems) == 0, append([]string{}, problems...)})
 		}

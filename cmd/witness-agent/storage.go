@@ -83,9 +83,9 @@ Exit codes:
 }
 
 func writeStorageReport(w io.Writer, r api.StorageReport) {
-	fmt.Fprintf(w, "State: %s (%s)\n", r.State, escape.Line(r.Text))
+	fmt.Fprintf(w, "State: %s\n  %s\n", r.State, escape.Line(r.Text))
 	for _, warning := range r.Layout.Warnings {
-		fmt.Fprintf(w, "Unsafe setting (%s): %s\n  %s\n", warning.ID, escape.Line(warning.Text), warning.Remedy)
+		fmt.Fprintf(w, "Unsafe setting (%s):\n  %s\n  %s\n", warning.ID, escape.Line(warning.Text), warning.Remedy)
 	}
 	if r.Layout.ID == "" {
 		fmt.Fprintln(w, "The settings were not checked.")

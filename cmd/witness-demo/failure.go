@@ -57,10 +57,12 @@ func (d *demo) failSite(ctx context.Context) error {
 	if after.LastRelease == nil || after.LastRelease.Evidence != api.EvidenceSyncReplication {
 		recorded := "the witnesses do not report which method was used"
 		if after.LastRelease != nil {
-			recorded = fmt.Sprintf("it used another method (%s)", after.LastRelease.Evidence)
+			recorded = fmt.Sprintf("it did not. The witnesses recorded the method %q instead",
+				after.LastRelease.Evidence)
 		}
 		return fmt.Errorf("the demo FAILED. The failover should have relied on synchronous replication to prevent "+
-			"split-brain, but %s. Please report this, unless you caused or undid a failure yourself", recorded)
+			"split-brain, but %s. Please report this, unless you stopped or started part of the demo yourself",
+			recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
 		return err

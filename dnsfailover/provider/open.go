@@ -95,7 +95,7 @@ func (o *options) newAPI(name, address, secret string) *api {
 	}
 	switch {
 	case strings.Contains(address, "@"):
-		o.addError("url: the URL must not contain a user name or password, because Quorate stores the URL unencrypted")
+		o.addError("url: the URL must not contain a user name or password. Quorate stores the URL unencrypted")
 	case !isHTTPURL(address):
 		o.addError("url: %q is not a valid URL. Use a form such as https://dns.example:8081", address)
 	}

@@ -104,7 +104,7 @@ func New(c Config) (*Device, error) {
 		problems.Add("%q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
 	}
 	if profile.unsupportedReason != "" {
-		problems.Add("%s is not supported because %s", c.Agent, profile.unsupportedReason)
+		problems.Add("%s is not supported. Reason: %s", c.Agent, profile.unsupportedReason)
 	}
 	if len(c.Plugs) > fencing.MaxParts {
 		problems.Add("plug: %d plugs are listed, but the limit is %d. "+

@@ -280,7 +280,8 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 		case err != nil:
 			errs[i] = d.actionError(action, plug, err, summary)
 		case code != 0:
-			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.describeAction(action, plug), code, summary)
+			errs[i] = fmt.Errorf("%s failed with exit code %d. Output: %s",
+				d.describeAction(action, plug), code, summary)
 		case alreadyInStatePattern.MatchString(summary):
 			already[i] = fmt.Errorf("%w (%s printed %q)",
 				fencing.ErrAlreadyInState, d.describeAction(action, plug), summary)

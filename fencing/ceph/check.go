@@ -24,7 +24,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	r := fencing.Readiness{Reading: d.readState(ctx, m)}
 	if r.Reading.State == fencing.PowerTransition {
-		r.AddWarning("Ceph's blocklist already affects this host, but the host does not count as fenced. Review the "+
+		r.AddWarning("the host is at least partly blocklisted in Ceph, but is not confirmed as fenced. Review the "+
 			"entries with `ceph osd blocklist ls`. Details: %s", r.Reading.Raw)
 	}
 	peers, err := d.listSessions(ctx)
@@ -91,8 +91,8 @@ func (d *Device) probeDaemons(ctx context.Context, m *osdMap, r *fencing.Readine
 		func() error {
 			err := d.probeManager(ctx, m, pools)
 			if err != nil && !m.hasDownOSD() && !isPermanent(err) {
-				r.AddWarning("if an OSD goes down, Quorate will be unable to confirm fencing. Quorate then needs the "+
-					"state of the placement groups from a Ceph manager. Cause: %s", summarizeError(err))
+				r.AddWarning("Quorate cannot read the state of the placement groups from a Ceph manager. "+
+					"Without it, fencing cannot be confirmed while an OSD is down. Details: %s", summarizeError(err))
 				return nil
 			}
 			return err

@@ -99,7 +99,8 @@ func New(c Config) (*Device, error) {
 		d.clients = append(d.clients, parseUser(errs, "clients", name))
 	}
 	if slices.Contains(d.clients, c.User) {
-		errs.Add("clients: %s is also the witnesses' cephx user (`user`), so the host could unfence itself. "+
+		errs.Add("clients: %s is also set as `user`. A host that shares the witnesses' cephx user could unfence "+
+			"itself. "+
 			"Create a separate user for the witnesses", c.User)
 	}
 	d.configureTransports(errs)
@@ -138,7 +139,7 @@ func (d *Device) configureTransports(errs *options.Errors) {
 // parseUser returns the name of a cephx user with the prefix "client.".
 func parseUser(errs *options.Errors, setting, name string) string {
 	if name != "" && !namePattern.MatchString(name) {
-		errs.Add("%s: a user name may contain only letters, digits, periods, hyphens and underscores", setting)
+		errs.Add("%s: the user name is invalid. Use only letters, digits, periods, hyphens and underscores", setting)
 	}
 	return "client." + strings.TrimPrefix(name, "client.")
 }

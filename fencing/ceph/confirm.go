@@ -40,7 +40,7 @@ func (d *Device) confirmFence(ctx context.Context, m *osdMap) error {
 	var expiries []int64
 	for _, ip := range d.addresses {
 		if !m.hasLastingEntry(ip) {
-			return fmt.Errorf("the blocklist entry for %s is missing or expires too soon", ip)
+			return fmt.Errorf("the host's address %s has no blocklist entry, or its entry expires too soon", ip)
 		}
 		expiries = append(expiries, m.Blocklist[formatEntry(ip)].value.UnixMicro())
 	}

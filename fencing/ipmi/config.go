@@ -136,7 +136,7 @@ func parseGUID(s string) ([]byte, error) {
 	}
 	guid, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
 	if err != nil || len(guid) != 16 {
-		return nil, errors.New("the value must be 32 hexadecimal digits, as shown by `ipmitool mc guid`")
+		return nil, errors.New("the value must be 32 hexadecimal digits. Get it from `ipmitool mc guid`")
 	}
 	return guid, nil
 }

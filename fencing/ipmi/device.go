@@ -79,7 +79,7 @@ func (d *Device) readChassisStatus(ctx context.Context) (fencing.Reading, *chass
 	case status.PowerControlFault && d.wasOnWithoutFault:
 		// A new fault means that the power-off failed, so the state stays unknown. An older fault
 		// is tolerated, because it may come from a machine that fails to start.
-		reading.Raw = "off, but the BMC reports that the power-off failed"
+		reading.Raw = "the BMC reports that the power-off failed, but shows the state off"
 	default:
 		reading.State, reading.Raw = fencing.PowerOff, "off"
 	}
@@ -193,7 +193,7 @@ func (d *Device) sendChassisControl(ctx context.Context, command chassis.Chassis
 	}
 	if err != nil {
 		d.dropSession(ctx)
-		return fmt.Errorf("the BMC did not respond to the %s command: %w", name, err)
+		return fmt.Errorf("the BMC did not respond to the %s command. Cause: %w", name, err)
 	}
 	return nil
 }
@@ -210,7 +210,7 @@ func (d *Device) handleRejection(ctx context.Context, err error) error {
 	if code == types.CodeInsufficientPrivilege && d.session.hasReadState && !d.sessionRenewed {
 		_ = d.Close(ctx) // If the logout fails, the session times out on the BMC.
 		d.sessionRenewed = true
-		return fmt.Errorf("the IPMI session has lost its privileges (%w). The witness will log in again", err)
+		return fmt.Errorf("the IPMI session has lost its privileges. The witness will log in again. Cause: %w", err)
 	}
 	if errors.Is(classified, fencing.ErrPermanent) {
 		return classified

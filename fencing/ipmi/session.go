@@ -43,7 +43,8 @@ func (d *Device) connect(ctx context.Context) error {
 	if d.session != nil {
 		return nil
 	}
-	var errs []error
+	var lastErr error
+	var rejections []error
 	for i, suiteID := range d.config.CipherSuites {
 		isLastSuite := i == len(d.config.CipherSuites)-1
 		s, err := d.loginWithRetries(ctx, suiteID, isLastSuite)
@@ -52,16 +53,17 @@ func (d *Device) connect(ctx context.Context) error {
 			return nil
 		}
 		if errors.Is(err, errSuiteIgnored) {
-			continue // The last suite never fails with this error, so errs does not stay empty.
+			continue // The last suite never fails with this error, so lastErr does not stay nil.
 		}
+		lastErr = err
 		if !isSuiteRejected(err) {
-			errs = append(errs, err)
 			break
 		}
-		errs = append(errs, fmt.Errorf("in an earlier attempt, cipher suite %d was rejected: %w", suiteID, err))
+		rejections = append(rejections,
+			fmt.Errorf("in an earlier attempt, cipher suite %d was rejected: %w", suiteID, err))
 	}
-	err := errors.Join(errs...)
-	if isSuiteRejected(errs[len(errs)-1]) {
+	err := errors.Join(lastErr, errors.Join(rejections...))
+	if isSuiteRejected(lastErr) {
 		err = fmt.Errorf("%w: the BMC supports none of the configured cipher suites %v. Enable cipher suite 17 or 3 "+
 			"on the BMC",
 			fencing.ErrPermanent, d.config.CipherSuites)
@@ -305,7 +307,7 @@ func (d *Device) Close(ctx context.Context) error {
 	defer stop()
 	if err := s.client.Close(ctx); err != nil {
 		_ = s.conn.Close()
-		return fmt.Errorf("cannot log out of the BMC at %s, so the session stays open until it times out: %w",
+		return fmt.Errorf("cannot log out of the BMC at %s. The session stays open until it times out. Cause: %w",
 			d.address, err)
 	}
 	return nil

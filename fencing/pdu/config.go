@@ -245,7 +245,8 @@ func (v *configValidator) checkCredentials(c *Config) {
 			v.Add("community: SNMP version %s requires the write community", c.Version)
 		}
 		if c.Username+c.AuthProtocol+c.AuthPassword+c.PrivProtocol+c.PrivPassword+c.Context != "" {
-			v.Add("`user`, `auth_*`, `priv_*` and `context` apply only to SNMP version 3, but `version` is %s",
+			v.Add("some settings do not fit SNMP version %s. The settings `user`, `auth_*`, `priv_*` and "+
+				"`context` apply only to SNMP version 3",
 				c.Version)
 		}
 		return
@@ -264,7 +265,7 @@ func (v *configValidator) checkCredentials(c *Config) {
 	}
 	if _, ok := privProtocols[c.PrivProtocol]; !ok {
 		supported := slices.Sorted(maps.Keys(privProtocols))
-		v.Add("priv_protocol: %q is not one of %s", c.PrivProtocol, strings.Join(supported, ", "))
+		v.Add("priv_protocol: %q is not supported. Use one of %s", c.PrivProtocol, strings.Join(supported, ", "))
 	}
 	for key, value := range map[string]string{"auth_password": c.AuthPassword, "priv_password": c.PrivPassword} {
 		if len(value) < 8 { // RFC 3414, section 11.2, requires this length.

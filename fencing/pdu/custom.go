@@ -68,11 +68,11 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 		v.Add("`status_off` and `status_on` must differ, but both are %d", custom.states.off)
 	}
 	if custom.off == custom.on {
-		v.Add("`off_value` and `on_value` must differ when they use the same OID, but both are %d", custom.off.value)
+		v.Add("`off_value` and `on_value` are both %d. They must differ when they use the same OID", custom.off.value)
 	}
 	if known, conflicts := custom.findConflictingModel(); conflicts {
-		v.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. Your on and off values or `status_oid` "+
-			"look wrong for such a PDU. Use the built-in model instead of `model: custom` to get the correct values",
+		v.Add("use the built-in model %s instead of `model: custom`. Your `off_oid` or `on_oid` belongs to that "+
+			"model, but your on and off values or `status_oid` do not match it",
 			known)
 	}
 	return custom

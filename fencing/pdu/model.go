@@ -190,7 +190,7 @@ func (m *model) parseOutlet(text string) (outlet, error) {
 	hasTooManyParts := omitted < 0
 	omitsRequiredPart := omitted > 0 && m.index[omitted-1].defaultValue == ""
 	if hasTooManyParts || omitsRequiredPart {
-		return outlet{}, fmt.Errorf("%q is not of the form %s, which model %s uses for outlets",
+		return outlet{}, fmt.Errorf("%q is not of the form %s. Model %s requires this form",
 			text, m.indexFormat(), m.name)
 	}
 	o := outlet{name: strings.TrimSpace(text)}

@@ -24,8 +24,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. The fallback, switching the power of the configured "+
-				"`chassis`, is not possible either.\n%w",
+			"the BMC does not support %s for this system. Quorate cannot use the configured `chassis` instead.\n%w",
 			resetType, chassisErr,
 		)
 	}
@@ -90,7 +89,8 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 	for _, system := range o.getObject("Links").getObjects("ComputerSystems") {
 		path, err := localPath(d.origin, system.getString("@odata.id"))
 		if err != nil {
-			return "", unusableLinkError("a system of the chassis", err)
+			return "", fmt.Errorf("%w: the BMC lists the systems in the chassis incorrectly. Update the BMC's "+
+				"firmware, or use another fence device. Details: %w", fencing.ErrPermanent, err)
 		}
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}

@@ -89,8 +89,9 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 			uptimeFailures.setDeniedWhileOn(d.config, true)
 		}
 	}
-	const problem = "fencing a host that is already off may take several minutes. A BMC can wrongly report off just " +
-		"after it restarts, so Quorate waits when the BMC's uptime cannot be read. "
+	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
+		"minutes. A BMC can wrongly report off just after it restarts. Without the uptime, Quorate waits before " +
+		"it trusts such a report. "
 	switch {
 	case isForbidden(err):
 		ready.AddWarning(problem+"The BMC denied access to its uptime (HTTP 403). Allow user %q to read the BMC's "+

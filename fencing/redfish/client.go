@@ -231,7 +231,7 @@ func (d *Device) statusError(activity string, r response) error {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return fmt.Errorf("%s failed: %w", activity, d.markIfPermanent(&common.Error{HTTPReturnedStatusCode: r.status}))
 	case http.StatusMethodNotAllowed, http.StatusNotImplemented:
-		return fmt.Errorf("%w: %w (the BMC does not implement this request)", fencing.ErrPermanent, err)
+		return fmt.Errorf("%w: the BMC does not implement this request. Details: %w", fencing.ErrPermanent, err)
 	default:
 		return err
 	}

@@ -233,13 +233,13 @@ func (d *Device) postAction(command, uri, target string, payload any) (response,
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC rejected the command %s, and Quorate could not retry it: "+
-				"%w", command, getErr)
+			return r, fmt.Errorf("the BMC rejected the command %s. Quorate could not read the "+
+				"current ETag for a retry: %w", command, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))
 	}
 	if err != nil {
-		return r, fmt.Errorf("the BMC did not respond to the command %s: %w", command, err)
+		return r, fmt.Errorf("the BMC did not respond to the command %s. Details: %w", command, err)
 	}
 	return r, nil
 }

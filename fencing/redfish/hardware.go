@@ -130,7 +130,7 @@ func (w *walker) fetch(link string) jsonObject {
 		return nil
 	}
 	if w.stopReason == nil && w.requests == maxHardwareRequests {
-		w.stopReason = fmt.Errorf("Quorate reads only the first %d Redfish resources",
+		w.stopReason = fmt.Errorf("Quorate's limit of %d Redfish resources was reached",
 			maxHardwareRequests)
 	}
 	if w.stopReason != nil {
@@ -194,7 +194,7 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 	var links []string
 	for page := 0; link != ""; page++ {
 		if page == maxPages {
-			w.addError("Quorate reads only the first pages of the long list " + link)
+			w.addError("Quorate's page limit was reached in the list " + link)
 			break
 		}
 		collection := w.fetch(link)
@@ -208,7 +208,7 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 func (w *walker) inlineObjects(resource jsonObject, name string) []jsonObject {
 	objects := resource.getObjects(name)
 	if len(objects) > maxInlineParts {
-		w.addError(fmt.Sprintf("Quorate reads only the first %d entries in %s",
+		w.addError(fmt.Sprintf("Quorate's limit of %d entries was reached in %s",
 			maxInlineParts, name))
 		return objects[:maxInlineParts]
 	}

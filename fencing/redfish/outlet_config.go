@@ -70,7 +70,7 @@ func NewOutlets(c OutletConfig) (*OutletDevice, error) {
 		if strings.HasPrefix(name, "/") || !strings.Contains(name, "/") {
 			continue
 		}
-		errs.Add("the value %q in `pdu`, `outlets` or `group` is neither an ID nor a full Redfish path. A path must "+
+		errs.Add("%q is neither an ID nor a full Redfish path. A path in `pdu`, `outlets` or `group` must "+
 			"begin with a slash",
 			redactURL(name))
 	}

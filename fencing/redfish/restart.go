@@ -63,7 +63,7 @@ func (d *Device) checkOffIsCredible(sys system) error {
 			if uptimeFailures.record(d.config).isPermanent() {
 				return nil
 			}
-			return fmt.Errorf("%s, but unreliable while the BMC's uptime cannot be read: %w", sys.power, d.uptimeErr)
+			return fmt.Errorf("%s, but the BMC may have just restarted (uptime unreadable): %w", sys.power, d.uptimeErr)
 		}
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}

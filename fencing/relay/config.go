@@ -71,7 +71,8 @@ func New(c Config) (*Device, error) {
 		errs.Add("url: the URL must be of the form https://host[:port]")
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		errs.Add("url: plain HTTP lets an attacker on the network switch the outlet and forge its state. " +
+		errs.Add("url: plain HTTP is not secure. An attacker on the network can switch the outlet and forge its " +
+			"state. " +
 			"Use https, or set `insecure` to accept this risk")
 	case origin.User != nil || hasPathQueryOrFragment(origin):
 		errs.Add("url: the URL must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")

@@ -133,14 +133,14 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 }
 
 // joinRawStates returns the states as the relay reported them. If there are several outputs, each
-// state is prefixed with the output's number.
+// state is put in words and prefixed with the output's number. The evidence keeps only a short text.
 func joinRawStates(parts []fencing.PartReading) string {
 	if len(parts) == 1 {
 		return parts[0].Raw
 	}
 	list := make([]string, len(parts))
 	for i, p := range parts {
-		list[i] = strings.TrimPrefix(p.Name, "output ") + "=" + p.Raw
+		list[i] = strings.TrimPrefix(p.Name, "output ") + "=" + describeState(p)
 	}
 	return strings.Join(list, " ")
 }

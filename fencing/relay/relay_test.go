@@ -148,7 +148,7 @@ func TestOffContradictedByTelemetry(t *testing.T) {
 		not    []string // not lists the models that have no such field.
 	}{
 		"welded": {reason: "181"},
-		"timer":  {reason: "a timer will switch the relay", not: []string{"netio"}},
+		"timer":  {reason: "the relay's timer will switch it back", not: []string{"netio"}},
 		"error":  {reason: "but it reports over", not: []string{"tasmota", "netio", "gude"}},
 	} {
 		for model, outputs := range models {

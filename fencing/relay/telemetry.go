@@ -28,22 +28,37 @@ type telemetry struct {
 // confirmation of fencing, but cannot cause one.
 func (e telemetry) crossCheck(part fencing.PartReading) fencing.PartReading {
 	off := part.State == fencing.PowerOff
-	metered := part.CheckAgainstMeter(e.watts, e.amperes)
+	described := part
+	described.Raw = describeState(part)
+	metered := described.CheckAgainstMeter(e.watts, e.amperes)
 	switch {
 	case e.pendingSwitch != "" && (off || part.State == fencing.PowerOn):
-		part.State, part.Raw = fencing.PowerTransition, part.Raw+", but "+e.pendingSwitch
+		part.State, part.Raw = fencing.PowerTransition, described.Raw+", but "+e.pendingSwitch
 	case !off:
 	case metered.State != fencing.PowerOff:
 		metered.Raw += ", so the relay may be stuck"
 		return metered
 	case len(e.errors) > 0:
 		part.State, part.Raw = fencing.PowerUnknown, fmt.Sprintf("%s, but it reports %s",
-			part.Raw, strings.Join(e.errors, ", "))
+			described.Raw, strings.Join(e.errors, ", "))
 	}
 	return part
 }
 
-const timerRunning = "a timer will switch the relay"
+// describeState returns "on" or "off" in place of the vendor's value, such as "false". For any other
+// state, it returns the raw text.
+func describeState(part fencing.PartReading) string {
+	switch part.State {
+	case fencing.PowerOff:
+		return "off"
+	case fencing.PowerOn:
+		return "on"
+	default:
+		return part.Raw
+	}
+}
+
+const timerRunning = "the relay's timer will switch it back"
 
 // decodeLeniently decodes as much of data into out as fits. Fields that are missing or have another
 // type are left unchanged.
@@ -102,7 +117,7 @@ func parseShellyGen2Telemetry(response, _ []byte, _ int) (result telemetry) {
 	}
 	for _, err := range result.errors {
 		if strings.HasSuffix(err, "voltage") && !status.Result.Output {
-			result.pendingSwitch = "may switch on when the " + err + " ends"
+			result.pendingSwitch = "may turn on when mains " + err + " ends"
 		}
 	}
 	return result

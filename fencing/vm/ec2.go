@@ -60,7 +60,7 @@ func ParseEC2(settings map[string]string, purpose Purpose) (Config, error) {
 	}
 	needsInstance := purpose == ForFencing || c.InstanceID != ""
 	if needsInstance && !ec2InstancePattern.MatchString(c.InstanceID) {
-		errs.Add("instance_id: the value must be the ID of an instance, such as i-0123456789abcdef0")
+		errs.Add("instance_id: the value must be an instance ID, such as i-0123456789abcdef0")
 	}
 	if c.URL != "" && !isEC2EndpointValid(c.URL) {
 		errs.Add("url: the URL must have the form https://host[:port]")
@@ -90,8 +90,8 @@ func (c *EC2Config) checkCredentials(errs *options.Errors, trust options.TLSOpti
 			"Choose one kind of credentials")
 	}
 	if c.URL != "" || trust != (options.TLSOptions{}) {
-		errs.Add("instance_role: this setting works only with the standard AWS endpoint, to protect the credentials. " +
-			"Remove `url`, `ca_file` and `cert_sha256`, or use an access key")
+		errs.Add("instance_role: this setting works only with the standard AWS endpoint. This protects the " +
+			"credentials. Remove `url`, `ca_file` and `cert_sha256`, or use an access key")
 	}
 }
 

@@ -133,7 +133,7 @@ func ParseLibvirt(settings map[string]string, purpose Purpose) (Config, error) {
 	switch c.Transport {
 	case LibvirtSSH:
 		if c.User == "" || c.Password+c.ClientKey == "" {
-			errs.Add("a qemu+ssh URL requires the setting `user`, and either `client_key` or `password`")
+			errs.Add("a qemu+ssh URL requires `user`, and either `client_key` or `password`")
 		}
 		c.parseHostKeys(&errs, hostKeys)
 	case LibvirtTLS:
@@ -182,7 +182,7 @@ func (c *LibvirtConfig) rejectUnusedSettings(errs *options.Errors, settings map[
 func (c *LibvirtConfig) parseHosts(errs *options.Errors, list string) {
 	uris := strings.Fields(strings.ReplaceAll(list, ",", " "))
 	if len(uris) == 0 || len(uris) > maxLibvirtHosts {
-		errs.Add("the setting `url` must list 1 to %d hypervisors, such as qemu+ssh://HOST/system", maxLibvirtHosts)
+		errs.Add("the setting `url` must list 1 to %d hypervisors. Example: qemu+ssh://HOST/system", maxLibvirtHosts)
 		return
 	}
 	for i, uri := range uris {
@@ -205,7 +205,8 @@ func (c *LibvirtConfig) parseHosts(errs *options.Errors, list string) {
 
 // parseLibvirtURI parses one URI. Its error completes a sentence whose subject is the URI.
 func parseLibvirtURI(uri string) (LibvirtTransport, LibvirtHost, error) {
-	errForm := errors.New("must have the form qemu+ssh://HOST[:PORT]/system or qemu+tls://HOST[:PORT]/system")
+	errForm := errors.New("is invalid. It must have the form qemu+ssh://HOST[:PORT]/system or " +
+		"qemu+tls://HOST[:PORT]/system")
 	u, err := url.Parse(uri)
 	if err != nil || u.Path != "/system" || u.Fragment != "" {
 		return "", LibvirtHost{}, errForm

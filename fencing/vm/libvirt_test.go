@@ -45,9 +45,9 @@ func TestLibvirtSettingsReportAllErrors(t *testing.T) {
 			},
 			[]string{
 				"a:22 is listed twice", "entry 3 uses qemu+tls", "entry 4 contains credentials",
-				"entry 5 must have the form", "entry 6 has an unsupported parameter",
-				"entry 7 must have an absolute path", "entry 8 must have the form",
-				`"db1" is not a UUID`, "requires the setting `user`", "host_keys: line 2", "no SSH host key for a",
+				"entry 5 is invalid. It must have the form", "entry 6 has an unsupported parameter",
+				"entry 7 must have an absolute path", "entry 8 is invalid. It must have the form",
+				`"db1" is not a UUID`, "requires `user`", "host_keys: line 2", "no SSH host key for a",
 				"ca: the setting has no effect", "insecure: the setting has no effect",
 			},
 		},

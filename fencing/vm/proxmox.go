@@ -68,7 +68,7 @@ func ParseProxmox(settings map[string]string, purpose Purpose) (Config, error) {
 	c.Nodes = parseProxmoxNodes(&errs, options.SplitList(urls), trust)
 	// The message does not quote the value, because a user may have appended the secret to it.
 	if !proxmoxTokenID.MatchString(c.TokenID) {
-		errs.Add("token_id: the value must have the form USER@REALM!NAME, such as quorate@pve!fence")
+		errs.Add("token_id: the value must have the form USER@REALM!NAME. Example: quorate@pve!fence")
 	}
 	if c.Token == "" {
 		errs.Add("`token` is required. Set it to the secret of the API token")
@@ -95,7 +95,7 @@ func ParseProxmox(settings map[string]string, purpose Purpose) (Config, error) {
 // its own certificate, so trust.CertSHA256 may list one fingerprint for each URL.
 func parseProxmoxNodes(errs *options.Errors, urls []string, trust options.TLSOptions) []ProxmoxNode {
 	if len(urls) == 0 || len(urls) > maxProxmoxNodes {
-		errs.Add("url: this setting must list 1 to %d nodes of one cluster, separated by commas", maxProxmoxNodes)
+		errs.Add("url: this setting must list 1 to %d nodes of one cluster. Separate them with commas", maxProxmoxNodes)
 	}
 	var tlsConfigs []*tls.Config
 	isList := strings.Contains(trust.CertSHA256, ",")

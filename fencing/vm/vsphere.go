@@ -83,7 +83,7 @@ func parseVSphereURL(errs *options.Errors, address string, allowHTTP bool) *url.
 	case u.User != nil:
 		errs.Add("url: the URL must not contain credentials. Put them in `user` and `password`")
 	case hasOtherPath || u.RawQuery != "" || u.Fragment != "":
-		errs.Add("url: the URL must contain only https://host[:port], optionally followed by /sdk")
+		errs.Add("url: the URL must contain only https://host[:port][/sdk]")
 	default:
 		return &url.URL{Scheme: u.Scheme, Host: u.Host, Path: "/sdk"}
 	}

@@ -116,7 +116,7 @@ func run(ctx context.Context) (*supervisor, error) {
 	// After an upgrade, the new version runs on trial, and trialName is not empty. The trial makes
 	// that version the default once the witness is healthy, and otherwise reboots to roll it back.
 	trialName := sup.loader.trialName()
-	logIfError("the event log may miss an upgrade or rollback, because the running version cannot be saved",
+	logIfError("the event log may miss an upgrade or rollback, because the version number cannot be saved",
 		recordRunningVersion(sup.loader, update.NormalizeVersion(version), trialName != ""))
 	if trialName != "" {
 		go sup.runVersionTrial(ctx, trialName, shutDown)
@@ -141,7 +141,7 @@ func (sup *supervisor) configureAndRunWitness(ctx context.Context, drivers *driv
 	config, state := importSettings(drivers)
 	if len(state.Errors) > 0 {
 		// The valid settings still apply, because one wrong line must not lock the operator out.
-		logf("continuing to boot despite problems with the settings or the boot partition: %v", state.Errors)
+		logf("continuing to boot, but these settings or files have problems:\n%v", state.Errors)
 	}
 	logIfError("cannot set the host name", unix.Sethostname([]byte(config.hostname())))
 	drivers.load("nf_tables", "nft_ct")

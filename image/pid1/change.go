@@ -240,13 +240,12 @@ func (c *settingsManager) finishTrial(trial *settingsTrial, state string) {
 	if state == hw.TrialConfirmed {
 		logf("the new settings are confirmed and saved")
 	} else {
-		logf("the new settings were rolled back: %s", trial.Reason)
+		logf("the new settings were rolled back. Reason: %s", trial.Reason)
 	}
 	queueErr := c.queueEvent(trial.toEvent())
 	removeErr := os.Remove(filepath.Join(c.dir, changeFile))
 	syncErr := syncAndClose(os.Open(c.dir))
-	logIfError("the outcome of the settings change may be missing from the event log. Writing to the disk "+
-		"or to the event queue failed",
+	logIfError("the outcome of the settings change may be missing from the event log",
 		errors.Join(queueErr, removeErr, syncErr))
 }
 
@@ -265,8 +264,9 @@ func (c *settingsManager) applySavedSettings() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		logf("using the last saved settings. A reboot interrupted a settings change, whose record cannot be read: %v",
-			err)
+		logf("a reboot interrupted a settings change, and its outcome is unknown. Check the current settings, "+
+			"and repeat the change if it is missing. The last saved settings are in use. "+
+			"The file that tracks the change is unreadable: %v", err)
 	case c.saved.Diff(&trial.After) == "":
 		c.lastTrial = trial
 		defer c.finishTrial(trial, hw.TrialConfirmed)

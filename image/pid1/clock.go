@@ -123,7 +123,7 @@ func (c *clockSyncer) setInitialTime(ctx context.Context) {
 	// A restore or a recovery needs the correct time, and checks this flag so that it does not
 	// trust the estimate.
 	clockIsEstimated.Store(true)
-	logIfError("the clock is still wrong, because it cannot be set", setClock(floor))
+	logIfError("the clock is still wrong", setClock(floor))
 	wait, cancel := context.WithTimeout(ctx, bootSyncTimeout)
 	defer cancel()
 	for !c.syncOnce(ctx) && retry.Sleep(wait, time.Second) {
@@ -178,7 +178,7 @@ func (c *clockSyncer) syncOnce(ctx context.Context) bool {
 	}
 	if err != nil {
 		reportProblem("time", hw.HardwareProblem{
-			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v",
+			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s). Cause: %v",
 				strings.Join(servers, ", "), err),
 			NextStep: nextStep,
 		})

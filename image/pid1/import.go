@@ -37,8 +37,9 @@ const (
 )
 
 var (
-	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. Only if you want " +
-		"to erase its data and set it up again, put a file named factory-reset on the boot partition (QUORATE)")
+	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. A new setup " +
+		"erases the witness's data. Only if you want that, put a file named factory-reset on the boot partition " +
+		"(QUORATE)")
 	seedLabels = []string{"cidata", "CIDATA"}
 )
 
@@ -135,7 +136,7 @@ func (s *machineSettings) importSettingsFile(isWitness bool) (map[string]string,
 	}
 	s.Settings = *next
 	if err != nil {
-		logf("applying the settings change without recording it in the event log: %v", err)
+		logf("applying the settings change without recording it in the event log. Cause: %v", err)
 	}
 	if err := s.saveSettings(); err != nil {
 		return overrides, err
@@ -202,7 +203,7 @@ func importBootDirs() error {
 			err = errAlreadyWitness
 		}
 		if err != nil {
-			errs = append(errs, fmt.Errorf("cannot import the directory `%s`: %w", witnessImportDir, err))
+			errs = append(errs, fmt.Errorf("cannot import the directory `%s`. Cause: %w", witnessImportDir, err))
 		} else {
 			imported = append(imported, witnessDir)
 		}

@@ -30,9 +30,9 @@ func (session *setupSession) joinWithToken() error {
 		session.reportSetupError("address", err.Error())
 		return nil // The token is kept for the setup page and for the next boot.
 	case len(s.Address) > 0 && strings.Contains(rejection, "rule join.address"):
-		session.reportSetupError("address", "the witness cluster rejected this machine: "+rejection)
+		session.reportSetupError("address", "the witness cluster rejected this machine. Details: "+rejection)
 	case rejection != "":
-		session.reportSetupError("join", "the join failed: "+rejection)
+		session.reportSetupError("join", "the join failed. Details: "+rejection)
 	case err != nil:
 		return err
 	}

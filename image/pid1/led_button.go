@@ -144,7 +144,7 @@ func (sup *supervisor) watchButton(ctx context.Context, button string, shutDown 
 			return
 		}
 		if err != nil {
-			logf("the button %s no longer works because its input device cannot be read: %v", button, err)
+			logf("the button %s no longer works. Cause: %v", button, err)
 			return
 		}
 		if err = requestFactoryReset(); err == nil {
@@ -152,7 +152,7 @@ func (sup *supervisor) watchButton(ctx context.Context, button string, shutDown 
 			shutDown()
 			return
 		}
-		logf("cannot start the factory reset that was requested with the reset button: %v", err)
+		logIfError("cannot start the factory reset that was requested with the reset button", err)
 		sup.led.setButtonHeld(false)
 	}
 }

@@ -179,7 +179,7 @@ func (s *machineSettings) ensureBond(ifaces []netlink.Link) (netlink.Link, error
 		resolveProblem("bond")
 	} else {
 		reportProblem("bond", hw.HardwareProblem{
-			Text:     "an interface of the network bond is missing: " + failures[0],
+			Text:     "an interface of the network bond is missing. Cause: " + failures[0],
 			NextStep: "replace the network adapter, or correct the setting `bond`",
 		})
 	}

@@ -43,7 +43,7 @@ func findLoader(boot string) bootLoader {
 		return newTryboot(boot)
 	}
 	if _, err := os.Stat(efiVariablesDir); err != nil {
-		logf("this machine was not booted with UEFI, so the UEFI variables are unavailable: %v", err)
+		logf("this machine was not booted with UEFI, so the UEFI variables are unavailable. Details: %v", err)
 	}
 	return uefiLoader{}
 }

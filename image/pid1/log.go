@@ -47,8 +47,17 @@ func logf(format string, args ...any) {
 // that do not stop the machine.
 func logIfError(consequence string, err error) {
 	if err != nil {
-		logf("%s: %v", consequence, err)
+		logf("%v", withCause(consequence, err))
 	}
+}
+
+// withCause returns an error that has summary as its first sentence, followed by err. The label
+// "Cause:" is not repeated if err already has it.
+func withCause(summary string, err error) error {
+	if strings.Contains(err.Error(), "Cause:") {
+		return fmt.Errorf("%s. Details: %w", summary, err)
+	}
+	return fmt.Errorf("%s. Cause: %w", summary, err)
 }
 
 // writeLine escapes a message and writes it to the kernel log, split into records at line breaks

@@ -90,7 +90,7 @@ func (s *machineSettings) bringUpNetwork(ctx context.Context, drivers *driverLoa
 		if !logged && time.Since(began) > networkWarningDelay {
 			logged = true
 			wait = time.Second // The wait may last for days.
-			logf("the network is not up yet, retrying: %v", err)
+			logIfError("the network is not up yet, retrying", err)
 		}
 		drivers.probeDevices(isWaitingForFirstLink)
 		if !retry.Sleep(ctx, wait) {

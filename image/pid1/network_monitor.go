@@ -178,7 +178,7 @@ func (s *machineSettings) diagnoseIsolation(ctx context.Context, link netlink.Li
 	}
 	if ctx.Err() == nil {
 		reportProblem("cut off", hw.HardwareProblem{
-			Text:     "this witness cannot reach a quorum (" + finding + ")",
+			Text:     "this witness cannot reach a quorum. Network check: " + finding,
 			NextStep: nextStep,
 		})
 	}

@@ -80,8 +80,8 @@ func unpackProgram(loader bootLoader, launcherPath string) error {
 	})
 	if err != nil {
 		_ = unix.Unmount(dir, unix.MNT_DETACH) // The next request mounts it again.
-		return fmt.Errorf("this appliance cannot %s, because the program %s cannot be loaded. "+
-			"Upgrade the appliance or replace it. Cause: %w", program.Purpose, program.Name, err)
+		return fmt.Errorf("this appliance cannot %s. The program %s cannot be loaded. Upgrade or replace the "+
+			"appliance. Cause: %w", program.Purpose, program.Name, err)
 	}
 	logf("unpacked the program %s, which this appliance needs to %s", program.Name, program.Purpose)
 	return nil

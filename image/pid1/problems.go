@@ -38,7 +38,7 @@ func reportProblem(subject string, problem hw.HardwareProblem) {
 		all = append(all, problems.bySubject[subject].FormatLine()...)
 	}
 	const file = "/" + hw.ProblemsFile
-	logIfError("cannot pass the list of appliance problems to the witness, so `witnessctl status` may not show them",
+	logIfError("`witnessctl status` may not show the problems of this appliance",
 		atomicfile.Write(file, all, 0o644))
 }
 

@@ -68,9 +68,9 @@ func parseRecovery(raw []byte, name string) (*recoveryRequest, error) {
 func runRecoveryRequest(ctx context.Context) {
 	reportRejection := func(err error) {
 		reportProblem("recover", hw.HardwareProblem{
-			Text: recoverName + " was not applied: " + err.Error(),
-			NextStep: "continue only if the other witnesses are permanently lost. Correct the file and put it on " +
-				"the boot partition QUORATE again (docs/guides/backup.md)",
+			Text: withCause(recoverName+" was not applied", err).Error(),
+			NextStep: "make sure that the other witnesses are permanently lost. Only then correct the file and " +
+				"put it on the boot partition QUORATE again (docs/guides/backup.md)",
 		})
 	}
 	const requestFile = bootDir + "/" + recoverName

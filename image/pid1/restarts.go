@@ -57,8 +57,7 @@ func (sup *supervisor) loadRebootCount(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(int64(n))
 	// The witness reports the count to the other witnesses.
-	logIfError("the status of this witness will not show its automatic reboots. The reboot count cannot be "+
-		"saved",
+	logIfError("the status of this witness will not show its automatic reboots",
 		os.WriteFile(publishedFile, raw, 0o644))
 }
 

@@ -3,6 +3,7 @@
 package pid1
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,9 +58,9 @@ func (session *setupSession) restoreFromBoot() {
 	}
 	_ = os.RemoveAll(settings.RestoreDir) // A restore from the setup page provides its own files.
 	if errors.As(err, new(*addressConflict)) {
-		session.reportSetupError("address", "the backup was not restored: "+err.Error())
+		session.reportSetupError("address", withCause("the backup was not restored", err).Error())
 	} else if err != nil {
-		session.reportSetupError("", "the backup in the `restore` directory was not restored: "+err.Error())
+		session.reportSetupError("", withCause("the backup in the `restore` directory was not restored", err).Error())
 	}
 }
 
@@ -192,10 +193,12 @@ func finishRestore() {
 	if len(toRemove) > 0 {
 		zeroErr := withWritableMount(bootDir, func() error { return zeroFiles(keys) })
 		removeErr := removeFromBoot(toRemove)
-		if err := errors.Join(zeroErr, removeErr); err != nil {
+		// The error of removeFromBoot is unwrapped, because the problem has its own advice.
+		if err := errors.Join(cmp.Or(errors.Unwrap(removeErr), removeErr), zeroErr); err != nil {
 			reportProblem("restore", hw.HardwareProblem{
 				Severe: true,
-				Text:   "the key that decrypts backups may still be on the boot partition QUORATE: " + err.Error(),
+				Text: "the key that decrypts backups may still be on the boot partition QUORATE. " +
+					"Cause: " + err.Error(),
 				NextStep: "delete the `restore` directory from that partition. " +
 					"Anyone with the key can decrypt your backups",
 			})

@@ -127,7 +127,7 @@ func (r *witnessRuntime) restartWitness(resetNetwork bool, address netip.Addr) {
 		logf("changing the address of the witness from %s to %s", listenAddress(raw), address)
 		updated := replaceAddress(raw, listenAddress(raw), address)
 		if err := writeWitnessFile(configDir, witnessConfigName, updated); err != nil {
-			logf("cannot write the new address to %s: %v", witnessConfigName, err)
+			logf("cannot write the new address to %s. Cause: %v", witnessConfigName, err)
 		}
 	}
 	up := make(chan struct{})

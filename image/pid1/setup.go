@@ -66,9 +66,9 @@ func (sup *supervisor) setUp(
 	if fileExists(witnessConfigFile) {
 		if len(state.Errors) > 0 {
 			reportProblem("file", hw.HardwareProblem{
-				Text: "cannot process the files on the boot partition (QUORATE): " +
+				Text: "cannot process the files on the boot partition (QUORATE). Details: " +
 					settings.FormatError(state.Errors),
-				NextStep: "correct or delete the files on that partition",
+				NextStep: "delete the rejected files from the boot partition, or correct them if you still need them",
 			})
 		}
 		return s, nil
@@ -105,7 +105,7 @@ func (sup *supervisor) setUp(
 		if err := session.runSetupPage(); ctx.Err() != nil {
 			return s, ctx.Err()
 		} else if session.applied.Load() == nil {
-			logf("the setup page stopped and will be restarted: %v", err)
+			logf("the setup page stopped and will be restarted. Cause: %v", err)
 			retry.Sleep(ctx, joinRetryDelay)
 		}
 	}

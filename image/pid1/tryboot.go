@@ -170,7 +170,7 @@ func (t *trybootLoader) stageVersion(running, _ string, from versionSource) erro
 		return err
 	}
 	if err := errors.Join(writeSystem(f, from), f.Close()); err != nil {
-		return fmt.Errorf("cannot write the new version to the SD card: %w", err)
+		return fmt.Errorf("cannot install the new version on the SD card: %w", err)
 	}
 	t.staged.Store(true)
 	return nil
@@ -196,8 +196,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	}
 	written := io.NewSectionReader(headOverlay{to, firstSector}, 0, int64(len(firstSector))+n)
 	if err := from.checkCopy(written); err != nil {
-		return fmt.Errorf("the copy on the card failed verification. Try the upgrade again. If it fails again, the "+
-			"SD card may be faulty.\n%w",
+		return fmt.Errorf("the copy on the card failed verification. Try the upgrade again. If it fails again, "+
+			"the SD card may be faulty. Result of checking the copy: %w",
 			err)
 	}
 	if _, err := to.WriteAt(firstSector, 0); err != nil {

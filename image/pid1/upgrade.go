@@ -42,7 +42,7 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 	if err != nil {
 		event.Step = update.StepRefused
 		event.Reason = err.Error()
-		logf("the update was not installed: %v", err)
+		logIfError("the update was not installed", err)
 	} else {
 		logf("version %s is installed. The machine will reboot into it", event.Version)
 	}
@@ -143,7 +143,7 @@ func stageEFIFile(dir, running, version string, efi versionSource) error {
 	name := filepath.Join(dir, "quorate-"+version+bootCounterSuffix+".efi")
 	part := filepath.Join(dir, partialVersionFile)
 	if err := writeChecked(part, efi); err != nil {
-		return errors.Join(fmt.Errorf("cannot write the new version to the disk: %w", err), os.Remove(part))
+		return errors.Join(fmt.Errorf("cannot install the new version: %w", err), os.Remove(part))
 	}
 	return renameOnFAT(part, name)
 }
@@ -182,7 +182,7 @@ func (o offeredUpdate) checkCopy(copied *io.SectionReader) error {
 		return err
 	}
 	if r, err := update.ReadRelease(copied); err != nil || r != o.release {
-		return errors.Join(fmt.Errorf("the update that was written to the disk contains version %s instead of %s",
+		return errors.Join(fmt.Errorf("the copy contains version %s instead of %s",
 			r.Version, o.release.Version), err)
 	}
 	return nil
@@ -210,7 +210,8 @@ func writeChecked(name string, from versionSource) error {
 		return err
 	}
 	if err := from.checkCopy(io.NewSectionReader(back, 0, info.Size())); err != nil {
-		return fmt.Errorf("the temporary file %s failed verification: %w", path.Base(name), err)
+		return fmt.Errorf("the copy on the disk (%s) failed verification. Try the upgrade again. If it fails "+
+			"again, the disk may be faulty. Result of checking the copy: %w", path.Base(name), err)
 	}
 	return nil
 }

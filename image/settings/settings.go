@@ -239,8 +239,8 @@ func (s *Settings) validate(parseErrs ValidationErrors) ValidationErrors {
 		}
 	}
 	if s.Join != "" && s.Name == "" {
-		add("name", "this setting is required to join the witness cluster. Choose a name that no witness has used "+
-			"before")
+		add("name", "the setting `name` is required to join the witness cluster. Choose a name that no witness "+
+			"has used before")
 	}
 	// A truncated token must be detected now, before the file that contains it is removed.
 	if s.Join != "" {

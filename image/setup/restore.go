@@ -62,7 +62,7 @@ func (p *Server) prepareRestoreDir(request *setupRequest) error {
 	p.bootstrapSettings = nil
 	for _, name := range []string{settings.BackupFile, settings.BackupKeyFile} {
 		if _, err := os.Stat(filepath.Join(p.RestoreDir, name)); err != nil {
-			return settings.ValidationErrors{{Setting: name, Text: "this file is required for a restore"}}
+			return settings.ValidationErrors{{Setting: name, Text: "upload this file to start a restore"}}
 		}
 	}
 	return nil

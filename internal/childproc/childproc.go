@@ -21,7 +21,7 @@ var inheritedVariables = []string{"SSL_CERT_FILE", "SSL_CERT_DIR", "GODEBUG"}
 func FindProgram(name string) (string, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return "", fmt.Errorf("cannot locate Quorate's helper program %s: %w", name, err)
+		return "", fmt.Errorf("cannot locate Quorate's helper program %s. Cause: %w", name, err)
 	}
 	return filepath.Join(filepath.Dir(self), name), nil
 }

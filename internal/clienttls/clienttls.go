@@ -64,8 +64,8 @@ func Parse(settings map[string]string) (Policy, error) {
 	if cert != "" || key != "" {
 		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
 		if err != nil {
-			errs = append(errs, fmt.Errorf("`client_cert` and `client_key` must be a matching pair in PEM format: "+
-				"%w", err))
+			errs = append(errs, fmt.Errorf("`client_cert` and `client_key` must be a matching pair in PEM "+
+				"format. Cause: %w", err))
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}

@@ -93,7 +93,7 @@ func (t *Transport) withTransportFor(target *url.URL, do func(*http.Transport) e
 		return do(t.direct)
 	}
 	if err := do(t.proxied); err != nil {
-		return fmt.Errorf("the request through the proxy %s failed: %w", proxy.Host, err)
+		return fmt.Errorf("the request failed. It was sent through the proxy %s. Details: %w", proxy.Host, err)
 	}
 	return nil
 }

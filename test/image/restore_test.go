@@ -154,7 +154,7 @@ func (rt *restoreTest) checkRestored(m *vm, incarnation int) {
 		rt.t.Fatalf("now: %+v\nbefore: %+v", now, rt.previousStatus)
 	}
 	rt.waitForCtlOutput(rt.clientDir, m, fmt.Sprintf(
-		"new ID is %s (incarnation %d).", now.ClusterID, incarnation),
+		"new ID is %s, and its restore counter (incarnation) is %d.", now.ClusterID, incarnation),
 		"events")
 	rt.previousStatus = now
 }
@@ -190,7 +190,7 @@ func (rt *restoreTest) checkSingleWitnessRecovery(disk string) {
 	}
 	m := startWithRecoverFile("w4")
 	m.waitForConsole(
-		"recover.yaml was not applied: cannot recover, because the list of lost witnesses does not include w6",
+		"recover.yaml was not applied. Cause: cannot recover, because the list of lost witnesses does not include w6",
 	)
 	m.waitForConsole("witness started")
 	m.cutPower()

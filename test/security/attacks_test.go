@@ -280,8 +280,10 @@ func (a *attacker) checkAttacksWereRecorded(before uint64) {
 		if refused > 200 {
 			a.t.Errorf("%d events of refusals: they are not taken together", refused)
 		}
-		return lab.CheckContains(all, "peer: unknown CA", "peer: expired certificate", "peer: not a witness",
-			"peer: no TLS", "gossip: ", "http: unknown CA", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
+		const peer = "witness-to-witness port failed "
+		return lab.CheckContains(all, peer+"(unknown CA)", peer+"(expired certificate)", peer+"(not a witness)",
+			peer+"(no TLS)", "gossip port failed", "HTTP API port failed (unknown CA)",
+			"HTTP API port failed (no TLS)", "etcd port failed (no TLS)", "join.used", "join.expired")
 	})
 	const metric = `quorate_connections_rejected_total{port="peer",reason="unknown CA"}`
 	status, body, err := a.callAPI(a.clientTLS("admin"), "GET", "/metrics", "")

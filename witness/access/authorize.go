@@ -125,7 +125,7 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
 	if !isCovered {
-		return newDenial("access.scope", "%s does not have the %s permission for %s. Current roles: %s",
+		return newDenial("access.scope", "account %s does not have the %s permission for %s. Current roles: %s",
 			caller.Name, permission, target, formatGrants(grants))
 	}
 	if len(tokenGrants) > 0 && s.indexOfCoveringGrant(tokenGrants, permission, target) < 0 {
@@ -291,13 +291,14 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
 	case requesterHost == "":
-		return newDenial("access.vote", "account %s can power host %s off or on only on behalf of a cluster member. "+
-			"The request's field `requester` must name the primary, or a corosync node that has the quorum "+
+		return newDenial("access.vote", "account %s must name the cluster member that is asking to power host %s off "+
+			"or on. Set --requester (`requester` in the API) to the primary, or a corosync node that has the quorum "+
 			"device's vote",
 			caller.Name, target.Host)
 	}
-	return newDenial("access.requester", "account %s is not allowed to name %s as the requester of a fencing "+
-		"action. Current roles: %s",
+	return newDenial("access.requester", "account %s is not allowed to request fencing on behalf of %s. Use that "+
+		"member's own account, or correct --requester (`requester` in the API). A role with as=HOST can act only for "+
+		"that host. Current roles: %s",
 		caller.Name, target.Requester, formatGrants(grants))
 }
 

@@ -41,7 +41,7 @@ type Incident struct {
 	Alerts          []IncidentAlert `json:"alerts" doc:"up to 10 open alerts that report the incident's problems"`
 
 	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"the clusters whose primary can stay writable without the witnesses (failsafe mode), according to the primary's last report. Present only if the incident is a loss of the witness quorum"`
-	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary may stop accepting writes without the witnesses, because failsafe mode is unavailable or its state is unknown. Corosync clusters are not listed. Present only if the incident is a loss of the witness quorum"`
+	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary may stop accepting writes during the witness outage, because failsafe mode is unavailable or its state is unknown. Corosync clusters are not listed. Present only if the incident is a loss of the witness quorum"`
 }
 
 // IncidentAlert is an open alert that reports a problem of an incident.
@@ -77,7 +77,7 @@ type HostActions struct {
 
 // ClusterNames is a shortened list of clusters.
 type ClusterNames struct {
-	Names []string `json:"names" doc:"up to 10 cluster names from this list; 'total' has the full count"`
+	Names []string `json:"names" doc:"the names of up to 10 of the clusters; 'total' has the full count"`
 	Total int      `json:"total" doc:"the number of clusters, including those that are not listed"`
 }
 

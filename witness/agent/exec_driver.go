@@ -49,7 +49,7 @@ func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 		return c.alarm.Set(0)
 	case request.Term <= c.disarmedTerm:
 		return errors.New(
-			"`witness-agent exec` is already giving up the lease, and will not start its command",
+			"`witness-agent exec` is shutting down or has lost the lease",
 		)
 	case request.Deadline > 0:
 		c.killDeadline.Store(int64(request.Deadline))
@@ -72,8 +72,8 @@ func (c *execDriver) sendDeadlineToSupervisor() {
 // A goroutine forwards signals to the command, and ends the run when the command exits.
 func (c *execDriver) Promote(ctx context.Context, self driver.Holder) error {
 	if c.supervised.Load() != nil {
-		return errors.New("`witness-agent exec` has already started its command, and never starts it twice. To " +
-			"repeat the command, run `witness-agent exec` again")
+		return errors.New("`witness-agent exec` acquired the lease again, but runs its command only once. To repeat " +
+			"the command, start a new `witness-agent exec` after this one has exited")
 	}
 	if err := ctx.Err(); err != nil {
 		return err

@@ -226,8 +226,8 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		}
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
-	return fmt.Errorf("%w, because the lease is still held by a previous run of witness-agent on this host. "+
-		"Releasing that lease timed out: %w",
+	return fmt.Errorf("%w, because a previous run on this host still holds the lease. Releasing that lease timed "+
+		"out. Cause: %w",
 		ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
 }
 

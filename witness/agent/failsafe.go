@@ -154,10 +154,10 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Deleting the file "+
-			"too early risks split-brain. Add the lease TTL of cluster %s to the time `stops_service_within` from "+
-			"the agent's log on the primary. Wait that long from now. Only then delete %s and start the agent again. "+
-			"Cause: %w",
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. You must wait "+
+			"before you delete the file, or you risk split-brain. First wait for the lease TTL of cluster %s. Then "+
+			"also wait for the duration that the primary's agent logged at startup as `stops_service_within`. Only "+
+			"then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link
@@ -212,11 +212,14 @@ func (h *leaseHandler) sendFailsafeRequests(requests []core.FailsafeRequest) {
 	}
 	if active := h.core.InFailsafeMode(); active != h.failsafe.active {
 		h.failsafe.active = active
-		if active {
+		switch {
+		case active:
 			h.log.Warn("entering failsafe mode: this primary stays writable although the witnesses are unreachable. " +
 				"This is safe, because every replica has confirmed that it will not take over")
-		} else {
-			h.log.Info("failsafe mode has ended, so this member no longer runs as primary without the witnesses")
+		case h.core.WritableUntil() == 0:
+			h.log.Info("failsafe mode has ended, and this member is giving up the primary role")
+		default:
+			h.log.Info("failsafe mode has ended. This member stays primary as long as the witnesses renew its lease")
 		}
 	}
 }

@@ -287,7 +287,7 @@ func (h *leaseHandler) handleJobResult(now time.Duration, job *core.Job, result 
 // describeLostWrites returns the log message for a loss that a driver has reported.
 func describeLostWrites(loss string) string {
 	if strings.HasPrefix(loss, api.PossibleLossPrefix) {
-		return "the primary may be missing data that this member had. This affects " +
+		return "the primary may be missing data that this member had. This may affect " +
 			strings.TrimPrefix(loss, api.PossibleLossPrefix)
 	}
 	return "the primary is missing data that this member had. This affects " + loss

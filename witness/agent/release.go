@@ -142,8 +142,8 @@ func closeInheritedFilesOnExec() {
 func ServeReleaser(ctx context.Context, input io.Reader) error {
 	var job releaseJob
 	if err := json.NewDecoder(input).Decode(&job); err != nil {
-		return fmt.Errorf("no lease was released, because the background process did not receive the list of leases "+
-			"from the exiting agent: %w", err)
+		return fmt.Errorf("the exiting agent's leases were not released. Its helper process could not read the list "+
+			"of leases. Cause: %w", err)
 	}
 	witnesses, err := leaseclient.New(job.Client)
 	if err != nil {

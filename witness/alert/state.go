@@ -197,8 +197,7 @@ func (b *State) Load(stored []*Alert) error {
 	for _, a := range stored {
 		if a == nil || len(a.Conditions) == 0 || len(a.Stages) == 0 {
 			return entry.Errorf(entry.CodeInvalid,
-				"the witness's stored data is damaged, because an alert in it is incomplete. "+
-					"Replace this witness, or restore from a backup")
+				"a stored alert is damaged. Replace this witness, or restore from a backup")
 		}
 		b.putAlert(a)
 	}

@@ -9,8 +9,8 @@ type BackupStatus struct {
 	Dir        string `json:"dir,omitempty" doc:"the backup directory on this witness"`
 	// Copies is the number of backup files in Dir.
 	Copies  int       `json:"copies"`
-	Last    time.Time `json:"last,omitzero" doc:"the last time at which the newest backup was known to be up to date"`
-	LastAge float64   `json:"last_age,omitempty" doc:"seconds since the newest backup was last known to be up to date"`
+	Last    time.Time `json:"last,omitzero" doc:"the time of the last successful backup run. A run writes no new file if nothing has changed"`
+	LastAge float64   `json:"last_age,omitempty" doc:"seconds since the last successful backup run"`
 	Overdue bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	Error   string    `json:"error,omitempty" doc:"why the last backup attempt failed"`
 }

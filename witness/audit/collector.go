@@ -130,14 +130,18 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 	old := tx.State.CollectorProgress(progress.Collector)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured",
+		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is no longer configured",
 			textutil.TruncateName(progress.Collector))
 		return
-	case progress.Seq < old.Seq || progress.Seq > tx.State.LastEventSeq():
+	case progress.Seq < old.Seq:
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"cannot mark event %d as delivered to audit collector %s. The event number must be between %d (the last "+
-				"delivered event) and %d (the newest event)",
-			progress.Seq, progress.Collector, old.Seq, tx.State.LastEventSeq())
+			"newer progress is already saved for audit collector %s (event %d instead of %d). No action is needed",
+			progress.Collector, old.Seq, progress.Seq)
+		return
+	case progress.Seq > tx.State.LastEventSeq():
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"cannot mark event %d as delivered to audit collector %s. The audit log ends at event %d",
+			progress.Seq, progress.Collector, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: unknown delivery status %d for an audit "+

@@ -260,7 +260,7 @@ func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 	content := &Content{DataKeys: map[uint64][]byte{}, Files: map[string][]byte{}}
 	if content.State, err = witness.Unmarshal(files[stateName]); err != nil {
 		return nil, fmt.Errorf("the backup is damaged or was written by another Quorate version. "+
-			"Try again with the version that wrote it. If that also fails, use another backup. Cause: %w", err)
+			"Try again with the version that wrote it. If that also fails, use another backup. Error: %w", err)
 	}
 	if got := content.State.Hash(); got != b.StateHash {
 		return nil, fmt.Errorf("the backup is damaged. "+

@@ -55,7 +55,7 @@ type stateVersion struct {
 type Status struct {
 	Dir          string    `json:"dir,omitempty"`
 	Copies       int       `json:"copies"`
-	LastUpToDate time.Time `json:"last,omitzero" doc:"the last time at which the newest backup was known to be up to date"`
+	LastUpToDate time.Time `json:"last,omitzero" doc:"the time of the last successful backup run. A run writes no new file if nothing has changed"`
 	Overdue      bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	LastError    string    `json:"fault,omitempty" doc:"why the last backup attempt failed"`
 }

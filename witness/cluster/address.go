@@ -122,11 +122,11 @@ func (w *RemediationBuilder) adviseActualHost() bool {
 		return false
 	}
 	w.AddIneligible(&MemberSpec{Name: c.Primary, Host: c.PrimaryHost},
-		"is configured with the wrong host. It actually ran on "+actual)
-	w.AddStep("power off the host on which the primary actually runs:", "",
+		"has the wrong host in the configuration. Its real host is "+actual)
+	w.AddStep("power off the real host of the failed primary:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.AddStep(fmt.Sprintf("the failover also waits for the configured host %s. "+
-		"Verify that no primary runs there, and then confirm this to the witnesses:", c.PrimaryHost), "",
+	w.AddStep(fmt.Sprintf("the failover also waits until the configured host %s is confirmed off. Verify that no "+
+		"primary runs there, and only then run:", c.PrimaryHost), "",
 		"witnessctl fence confirm-off "+c.PrimaryHost+" --reason 'verified that it runs no primary'")
 	return true
 }

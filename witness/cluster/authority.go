@@ -100,7 +100,7 @@ func (s *Registry) CheckActionMayStart(action *Action) error {
 		}
 		needsPowerOff := func(other *Cluster, _ string) bool { return other.awaitsPowerOff(action.Host) }
 		if c.Traits().SinglePrimary && s.findClusterOnHost(action.Host, needsPowerOff) == nil {
-			return fmt.Errorf("the power-off is no longer needed, because the primary on %s has stopped accepting "+
+			return fmt.Errorf("the power-off is no longer needed. The primary on %s has stopped accepting "+
 				"writes", action.Host)
 		}
 		return c.kind.CheckFenceNeeded(c, action.Host)
@@ -145,7 +145,7 @@ func (s *Registry) checkActionNotExpired(action *Action) error {
 	startedAndInTime := r != nil && r.Started && s.Elapsed() <= r.Deadline
 	mayStillConfirm := startedAndInTime && !s.HadBlackoutSince(action.Leaderless)
 	if absence, tooLong := s.LeaderlessTooLong(action.Leaderless); tooLong && !mayStillConfirm {
-		return errors.New(absence.String() + " after the request was made, so the request has expired. " +
+		return errors.New(absence.String() + " after the request was made. As a result, the request has expired. " +
 			"Repeat it if it is still needed")
 	}
 	// The first attempt of a repeated power-off has started in time, so the request's timeout no

@@ -63,9 +63,9 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"the request will be evaluated again. It was going to wait for power action %s, "+
-					"but that action has already ended",
-				decision.JoinAction)
+				"power action %s ended before request %d could share its result. The request will be evaluated again "+
+					"automatically",
+				decision.JoinAction, decision.Request)
 		}
 	}
 	for i := range decision.Actions {
@@ -113,7 +113,7 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
 	case decision.AwaitApproval && !s.needsApproval(r):
-		return entry.Unsafef("request %d was about to be held for approval, but needs no approval", decision.Request)
+		return entry.Unsafef("request %d does not need to wait for approval", decision.Request)
 	case startsAction && s.needsApproval(r):
 		return entry.Unsafef("request %d cannot start yet, because it needs approval from a second user",
 			decision.Request)
@@ -187,8 +187,8 @@ func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			return nil
 		}
 	}
-	return entry.Unsafef("the switchover was not started. A switchover requires an open request and a running " +
-		"primary, with no failover or other switchover in progress")
+	return entry.Unsafef("the switchover was not started. Its request may have ended, the primary may have " +
+		"stopped or changed, or a failover or another switchover may have started")
 }
 
 // isRequested reports whether an action matches the request of its decision. That request must be

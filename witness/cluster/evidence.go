@@ -251,8 +251,8 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 			"guarantee that "+
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafef("the failover has to wait another %s. The old primary of %s may accept writes until "+
-			"then, despite the safeguard %q",
+		return entry.Unsafef("the failover has to wait another %s. Only then is the old primary of %s assumed to "+
+			"have stopped accepting writes (evidence %q)",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil

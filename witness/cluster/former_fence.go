@@ -131,7 +131,7 @@ func (j *Evaluator) evaluateFormerPrimaries() {
 func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*PlannedAction, string) {
 	subject := fmt.Sprintf("the former primary %s on %s", former.Member, former.Host)
 	if err := v.checkFormerFencePossible(c, former); err != nil {
-		return nil, subject + " is not fenced yet: " + err.Error()
+		return nil, subject + " is not fenced yet. Reason: " + err.Error()
 	}
 	item := &PlannedAction{
 		Kind:     ActionFenceOff,
@@ -162,18 +162,18 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	// a primary at any time.
 	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
 		item.DeferIf = DeferIfHostAnswers
-		return item, subject + " is not confirmed off. It will be fenced unless its host responds to the witnesses"
+		return item, subject + " is not confirmed off. Its host will be fenced if it is still unreachable. A " +
+			"reachable host first gets time to rejoin as a replica"
 	case former.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
-		return item, subject + " is not confirmed off. " +
-			"The witnesses are checking whether its fence device is reachable again"
+		return item, subject + " is not confirmed off. The witnesses are waiting for its fence device to respond"
 	case !bootGraceEnded:
-		return nil, fmt.Sprintf("%s has %s to boot and rejoin before fencing is retried. "+
-			"Its fence device is reachable again, so the host may be starting", subject, BootGrace)
+		return nil, fmt.Sprintf("%s may be booting. Its host or fence device is responding again, so fencing is "+
+			"postponed for %s to let the member rejoin. It will be fenced sooner if it is found to accept "+
+			"writes", subject, BootGrace)
 	}
 	item.DeferIf = DeferIfHostAnswers
-	return item, subject + " will be fenced unless it responds. " +
-		"An earlier fencing attempt was postponed to let the host boot, but the member has not rejoined"
+	return item, subject + " has not rejoined the cluster in time. Its host will be fenced now if it is unreachable"
 }
 
 // checkFormerFencePossible returns an error that describes what prevents a power-off of a former

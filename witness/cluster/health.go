@@ -247,5 +247,6 @@ func (c *Cluster) hasFailedOverFrom(member string) bool {
 // DescribeRejoinLoss returns the warning for an operator who is about to start a former primary.
 func DescribeRejoinLoss(member string) string {
 	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. " +
-		"If you need those writes, copy its data before you let its database start"
+		"If you need those writes, copy its data before its database starts. " +
+		"To prevent that start, mask its services in the boot menu (see docs/troubleshooting/symptoms.md)"
 }

@@ -43,6 +43,10 @@ type clusterLosses struct {
 // summaryMessage describes the primary and the epoch of a cluster, and how many members are
 // connected.
 func (c *Cluster) summaryMessage() message.Message {
+	if !c.Traits().SinglePrimary {
+		return message.New("cluster.summary-vote",
+			"nodes", c.Primary, "connected", c.kind.Status(c).ConnectedMembers, "members", len(c.Spec.Members))
+	}
 	return message.New("cluster.summary",
 		"primary", c.Primary, "epoch", c.Epoch, "connected", c.kind.Status(c).ConnectedMembers,
 		"members", len(c.Spec.Members))
@@ -116,9 +120,9 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 			l.CurrentState = u.Leader + " is primary, and the cluster is not in Quorate's configuration yet"
 			l.Add(host.LossVote,
 				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
-					"Patroni's credential has only the role cluster:%[1]s, which matches its `scope`. "+
-					"Under the name %[2]s, the cluster requires the role cluster:%[2]s. Grant that role first, "+
-					"or use %[1]s as the cluster's name", u.Scope, c.Name)
+					"The change renames the cluster from %[1]s to %[2]s, but Patroni's credential has only the role "+
+					"cluster:%[1]s. Grant the role cluster:%[2]s first, or use %[1]s as the cluster's "+
+					"name, which matches Patroni's `scope`", u.Scope, c.Name)
 		}
 	}
 }

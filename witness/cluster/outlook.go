@@ -329,8 +329,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case canPowerOff && level.Evidence == host.EvidenceStorage:
 		if !verified && !level.Tested {
 			assessment.Cause = health.CauseUntestedDevice
-			assessment.Reason = fmt.Sprintf("%s would rely on untested Ceph fencing. The fence device might add the "+
-				"wrong addresses to the Ceph blocklist", failure)
+			assessment.Reason = fmt.Sprintf("%s would be handled by untested Ceph fencing. "+
+				"The wrong addresses might be added to the Ceph blocklist", failure)
 			assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
 				Text: "test the storage fence of " + failure.Host + " as described in docs/guides/ceph-fencing.md",
 			})
@@ -424,7 +424,8 @@ func EvidenceNextSteps(evidence []EvidenceStatus) (fix []api.Remedy) {
 		case e.Available || e.Kind == host.EvidenceAssumed:
 		case len(e.NextSteps) == 0:
 			fix = append(fix, api.Remedy{
-				Text: fmt.Sprintf("check why %s cannot replace fencing at the moment. Details: %s",
+				Text: fmt.Sprintf("check why a failover cannot rely on %s. "+
+					"This matters if the primary cannot be powered off. Details: %s",
 					DescribeEvidence(e.Kind), e.Reason),
 			})
 		default:

@@ -135,8 +135,9 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{
 			rule: rulePowerOnPolicy,
-			reason: "the witnesses did not schedule an automatic power-on when the host was fenced. " +
-				"To power it on, use `witnessctl fence on`",
+			reason: "no automatic power-on is scheduled. The settings may not have allowed one when the host was " +
+				"fenced, or an operator's action (such as restoring a backup) may have canceled it. " +
+				"To power the host on, use `witnessctl fence on`",
 		}
 	}
 	for c := range s.MembersOnHost(name) {
@@ -172,7 +173,7 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	switch {
 	case state.LastSuccess != 0 && now.Sub(state.LastSuccess) < window:
 		blocker.rule = rulePowerOnRate
-		blocker.reason = fmt.Sprintf("%s must pass since its last automatic power-on (`fence_window`)", window)
+		blocker.reason = fmt.Sprintf("its last automatic power-on was less than %s ago (`fence_window`)", window)
 	case now >= state.NotBefore:
 		return nil
 	case state.Attempts == 0:
@@ -187,10 +188,10 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 // toFinding explains the blocker for the named host. A temporary blocker has the verdict Wait.
 func (b *powerOnBlocker) toFinding(name string) health.Finding {
 	if b.temporary {
-		text := fmt.Sprintf("%s will be powered on automatically later: %s", name, b.reason)
+		text := fmt.Sprintf("%s will be powered on automatically later. Reason for the wait: %s", name, b.reason)
 		return health.Finding{Rule: b.rule, Verdict: health.Wait, Text: text}
 	}
-	text := fmt.Sprintf("%s will not be powered on automatically: %s", name, b.reason)
+	text := fmt.Sprintf("%s will not be powered on automatically. Reason: %s", name, b.reason)
 	return health.Finding{Rule: b.rule, Verdict: health.No, Text: text}
 }
 

@@ -34,7 +34,7 @@ func (q *RequestEvaluator) evaluateReboot() {
 	}
 	// A reboot leaves a storage fence in place, and closes the old connections to the storage.
 	isFenced := q.State.Host(name).Fenced && !q.State.Host(name).IsStorageFenced()
-	text := name + " is not fenced, so it does not have to stay off"
+	text := name + " is not fenced, so a reboot would not undo any fencing"
 	if q.State.Host(name).IsStorageFenced() {
 		text = name + " is fenced only through the Ceph blocklist, and a reboot does not remove it from that list"
 	}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -78,9 +79,9 @@ func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
 	if i < 0 {
 		return &entry.Error{
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
-			Msg: "the request was refused, because you have sent too many Idempotency-Key headers in 24 hours. " +
-				"Try again later, or use the `key` field of the request body instead of the header. " +
-				"The limit does not apply there. Choose a `key` that no other client uses",
+			Msg: fmt.Sprintf("the request was refused. You reached the limit of %d Idempotency-Key values in "+
+				"24 hours. Try again later, or send the value in the `key` field of the request body, which has no "+
+				"such limit. All clients share the values of `key`, so choose a unique one", MaxIdempotencyKeys),
 		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)

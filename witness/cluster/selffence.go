@@ -22,9 +22,13 @@ func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			"Report this as a bug")
 	}
 	kind, ok := c.kind.(SelfFencer)
-	if !ok || c.Spec.Member(planned.Member) == nil {
-		return entry.Unsafef("cannot record that %q has fenced itself. Cluster %s has no such member, or does not "+
-			"support self-fencing", planned.Member, c.Name)
+	if !ok {
+		return entry.Unsafef("a decision about a watchdog reset was ignored, because it does not apply to cluster %s. "+
+			"The decision was about member %q", c.Name, planned.Member)
+	}
+	if c.Spec.Member(planned.Member) == nil {
+		return entry.Unsafef("a decision about a watchdog reset was ignored, because %q is not a member of cluster %s",
+			planned.Member, c.Name)
 	}
 	return kind.CheckSelfFenced(s, c, planned.Member)
 }

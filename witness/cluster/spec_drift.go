@@ -83,7 +83,7 @@ func validateDrift(v *host.Validator, path string, spec *ClusterSpec) {
 			v.Add(at+".item", "`item` is longer than %d bytes", api.MaxConfigNameBytes)
 		}
 		if strings.TrimSpace(e.Reason) == "" || len(e.Reason) > maxDriftReasonBytes {
-			v.Add(at+".reason", "`reason` must explain why this item may differ between members, in 1 to %d bytes",
+			v.Add(at+".reason", "`reason` must explain why this item may differ between members (at most %d bytes)",
 				maxDriftReasonBytes)
 		}
 		for j, member := range e.Members {

@@ -84,8 +84,8 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 // Invariant: only a request lifts a storage fence. A former primary could otherwise write again.
 func checkUnblock(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
 	if decision.Request == 0 || !isRequested(s, decision, planned) || planned.RevokeLease {
-		return entry.Unsafef("the decision to remove %s from the Ceph blocklist was rejected, because it matches no "+
-			"request", planned.Host)
+		return entry.Unsafef("%s was not removed from the Ceph blocklist. "+
+			"The Raft leader's decision does not match a request to unblock this host", planned.Host)
 	}
 	if s.clusterAwaitingFence(planned.Host) != nil {
 		return entry.Unsafef("cannot remove %s from the Ceph blocklist yet. A failover is waiting for confirmation "+

@@ -114,8 +114,8 @@ func (r *machineRecord) needsConfirmation(current machineIdentity) (reason strin
 	case r.Duplicated:
 		return "does not vote, because two copies of this witness are running at the same time", true
 	case len(changed) > 0:
-		return "does not vote, because it was moved or copied (machine identifiers that " +
-			"changed: " + strings.Join(changed, ", ") + ")", true
+		return "does not vote, because it was moved or copied. These machine identifiers changed: " +
+			strings.Join(changed, ", "), true
 	}
 	return "", false
 }
@@ -141,10 +141,9 @@ func ConfirmMove(o Options, by string, force bool) error {
 		return err
 	}
 	if _, needed := record.needsConfirmation(current); !needed && !force {
-		return errors.New("nothing was changed, because this witness has not moved to another machine as far as it " +
-			"can detect. If two copies exist and you want to keep the one on this machine, repeat the command here " +
-			"with --force and restart this witness. " +
-			"The copy on the other machine then loses its vote")
+		return errors.New("nothing was changed, because this witness has not detected a move. " +
+			"If two copies exist and you want to keep the one on this machine, repeat the command here with --force " +
+			"and restart this witness. The copy on the other machine then loses its vote")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }

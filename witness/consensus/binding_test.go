@@ -93,7 +93,7 @@ func TestMovedWitnessVotesOnlyAfterConfirmation(t *testing.T) {
 		})
 		c.stop("a")
 		c.put("/after", "v")
-		if err := ConfirmMove(c.copy, "anna", false); !errorContains(err, "has not moved") {
+		if err := ConfirmMove(c.copy, "anna", false); !errorContains(err, "has not detected a move") {
 			t.Errorf("a second confirmation returned %v", err)
 		}
 

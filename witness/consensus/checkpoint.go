@@ -21,7 +21,7 @@ func (n *Node) commitCheckpoints(lead *leadership, raftNode *raft.Raft, checkpoi
 	if _, err := n.commitCommand(lead.ctx, lead, raftNode, cmd); err != nil {
 		n.opts.Log.Warn("cannot save the remaining lease TTLs. The next Raft leader may take longer to start a "+
 			"failover",
-			"leases", len(checkpoints), "err", err)
+			"leases", len(checkpoints), "err", backgroundCause(err))
 		return
 	}
 	n.metrics.checkpoints.Add(float64(len(checkpoints)))

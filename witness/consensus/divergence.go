@@ -344,8 +344,8 @@ func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddre
 ) error {
 	if h.node.disputed.Load() {
 		return errors.New(
-			"the snapshot was not sent, because the witnesses disagree about their data. " +
-				"Sending resumes when a majority confirms that the data of this witness is correct",
+			"this witness sends no snapshots while the witnesses disagree about their data. " +
+				"Sending resumes automatically when a majority confirms that the data of this witness is correct",
 		)
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)

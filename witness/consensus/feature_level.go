@@ -52,7 +52,7 @@ func (n *Node) raiseFeatureLevel(ctx context.Context) {
 	if _, err := n.ProposeLocal(ctx, entry.FeatureLevelCmd{Level: common}); err != nil {
 		n.opts.Log.Info("all witnesses are upgraded, but the new features cannot be enabled yet. "+
 			"The witness retries automatically",
-			"level", common, "err", err)
+			"feature_level", common, "err", backgroundCause(err))
 	}
 }
 

@@ -69,7 +69,7 @@ func newFSM() *fsm {
 		beforePublish:   func(*witness.State) {},
 		observeDuration: func(time.Duration) {},
 		crash: func(l *raft.Log, cause any) {
-			panic(fmt.Sprintf("cannot apply Raft log entry %d (term %d): %v", l.Index, l.Term, cause))
+			panic(fmt.Sprintf("cannot apply Raft log entry %d (term %d). Cause: %v", l.Index, l.Term, cause))
 		},
 	}
 	initial := &publishedState{state: witness.New(), significant: make(chan struct{}), changed: make(chan struct{})}

@@ -64,7 +64,7 @@ func writeHandshake(w io.Writer, kind byte, g handshake) error {
 		return err
 	}
 	if len(raw) > maxHandshake {
-		return fmt.Errorf("this witness cannot send its handshake message, which has %d bytes (the limit is %d). "+
+		return fmt.Errorf("the handshake message is too large. It has %d bytes, and the limit is %d. "+
 			"Check for a very long cluster name, witness name or advertised address. "+
 			"If there is none, report this as a bug",
 			len(raw), maxHandshake)

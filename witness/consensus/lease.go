@@ -49,8 +49,7 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 		}
 		n.verifyLeadershipIfDue(lead)
 		// Under overload, a leader keeps its term through a loss of contact that would otherwise
-		// cause an election. No lease could be renewed meanwhile, so it extends them as a new leader
-		// would.
+		// cause an election. No lease could be renewed meanwhile, so each lease gets its full TTL.
 		if now.Sub(*n.verifiedAt.Load()) > 2*n.pauseThreshold() && n.isOverloaded() {
 			lead.lessor.Resume(now, n.State())
 			continue
@@ -133,7 +132,7 @@ func (n *Node) expireLeases(lead *leadership, raftNode *raft.Raft, expiry cluste
 	// ends.
 	if _, err := n.commitCommand(lead.ctx, lead, raftNode, expiry); err != nil {
 		n.opts.Log.Warn("cannot record expired leases in the Raft log, which may delay a failover",
-			"leases", len(expiry.IDs), "err", err)
+			"leases", len(expiry.IDs), "err", backgroundCause(err))
 	}
 }
 

@@ -81,8 +81,8 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = errors.New("the witness at the new address cannot vote. It has suspended its work or was replaced by " +
-			"another machine. Check its log")
+		err = fmt.Errorf("%s responds at the new address, but is not allowed to vote. "+
+			"Check the witnessd log on that machine. The witness has suspended its work or was replaced", name)
 	}
 	return remote.ProcessID, err
 }
@@ -218,6 +218,6 @@ func rejectedMoveImpairment(name, to, reason string) *health.Impairment {
 		Cause:   health.ImpairedAddressRejected,
 		Peer:    to,
 		Reason: textutil.TruncateDetail("changed its address to " + to +
-			", but another witness rejected that address: " + reason),
+			", but another witness rejected that address. Reason: " + reason),
 	}
 }

@@ -66,8 +66,8 @@ func (n *Node) reconcileAddress(ctx context.Context, lead *leadership, name, kno
 	// A leader recorded a move but failed before it changed the configuration, and the witness has
 	// since returned to its old address. Record that address again.
 	return n.withMembershipLock(ctx, func() error {
-		change.By, change.Reason = "witness "+n.opts.Name, "the witness returned to this address after an "+
-			"unfinished move"
+		change.By = "witness " + n.opts.Name
+		change.Reason = name + " is back at its previous address after an unfinished move"
 		if change.Peer, _ = n.addressOf(name); change.Peer == "" || change.Peer == n.State().MovedPeerAddress(name) {
 			return nil
 		}

@@ -151,7 +151,7 @@ func (o *Options) validate() error {
 	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	// The name is a DNS label in the witness's certificate.
 	if o.Name == "" || len(o.Name) > 63 {
-		addError("the witness name %q must be 1 to 63 bytes long", o.Name)
+		addError("the witness name must be 1 to 63 bytes long. The configured name is %q", o.Name)
 	}
 	if o.Listen == "" && o.Listener == nil {
 		addError("no peer address is configured. Set `peer.listen` to the address at which the other witnesses " +

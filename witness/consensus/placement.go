@@ -53,7 +53,8 @@ func (n *Node) preferWellConnectedLeader(ctx context.Context, lead *leadership) 
 	ctx, cancel := context.WithTimeout(ctx, 2*n.opts.ElectionTimeout)
 	defer cancel()
 	if err := n.transferLeadershipTo(ctx, n.runningRaft(), candidate); err != nil {
-		n.opts.Log.Info("the transfer of the Raft leadership was not confirmed", "to", candidate, "err", err)
+		n.opts.Log.Info("the witness with the lowest network latency may not have become the Raft "+
+			"leader", "to", candidate, "err", err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -309,7 +310,19 @@ func (n *Node) commitCommand(
 	}
 	return none, asNoQuorum(err,
 		"the request may or may not take effect, because no quorum of witnesses confirmed it. "+
-			"If you sent the request, check the result before you repeat it. Cause: %v", err)
+			checkResultAdvice+"Cause: %v", err)
+}
+
+// checkResultAdvice tells a client what to do if the outcome of its request is unknown.
+const checkResultAdvice = "Check the result before you repeat the request. "
+
+// backgroundCause returns the text to log when a proposal of the witness itself has failed. It omits
+// the part of the error that addresses a client.
+func backgroundCause(err error) string {
+	if _, cause, found := strings.Cut(err.Error(), checkResultAdvice+"Cause: "); found {
+		return "no quorum of witnesses confirmed the write, but it may still take effect. Cause: " + cause
+	}
+	return err.Error()
 }
 
 // enqueueCommand stamps a command with the cluster time and the wall time, and passes it to Raft.

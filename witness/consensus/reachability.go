@@ -118,7 +118,7 @@ func (n *Node) reportReachability(ctx context.Context, lead *leadership) {
 	defer cancel()
 	if _, err := n.ProposeLocal(ctx, change); err != nil {
 		n.opts.Log.Debug("cannot yet record in the Raft log that a witness went down or came back. "+
-			"The witness retries automatically", "err", err)
+			"The witness retries automatically", "err", backgroundCause(err))
 	}
 }
 

@@ -175,15 +175,13 @@ func resetBootRecord(dir string) error {
 func (s *lastSeen) checkConsistentWith(record *bootRecord, last uint64) error {
 	switch {
 	case s.Index > last:
-		return fmt.Errorf("part of the Raft log is missing. The log previously had entry %d, but now ends at entry "+
-			"%d", s.Index, last)
+		return fmt.Errorf("its Raft log once reached entry %d, but was found to end at entry %d", s.Index, last)
 	// Another process was seen with this start count or a higher one, so this start is not the
 	// first to use the count. This detects a rollback even if no entry was written since the copy
 	// was made.
 	case s.ProcessID != record.processID && s.StartCount >= record.StartCount:
 		return fmt.Errorf(
-			"the data directory appears to be an old copy. The witness has started %d times before, but the "+
-				"directory records only %d starts",
+			"it had started %d times before, but its data directory recorded only %d starts",
 			s.StartCount, record.StartCount-1,
 		)
 	}

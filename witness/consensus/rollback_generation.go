@@ -34,7 +34,7 @@ func (n *Node) compareGenerationAtStart() error {
 		if pending && record.Rollback.GenerationOnly {
 			n.opts.Log.Warn("this witness is skipping the check for a restored VM snapshot. "+
 				"The witness's VM generation ID changed, but `hardware.ignore_vm_generation_id` is set",
-				"sign", record.Rollback.Evidence)
+				"reason", record.Rollback.Evidence)
 			record.Rollback = nil
 		}
 		// An ID that cannot be read is not a change. The previous ID is kept for the next start.
@@ -52,7 +52,7 @@ func (n *Node) compareGenerationAtStart() error {
 			Evidence:       fmt.Sprintf("its VM generation ID changed from %s to %s", record.VMGeneration, generation),
 		})
 		n.opts.Log.Error("this witness may have been rolled back to a VM snapshot. "+
-			"It will compare its Raft log with the other witnesses before it votes", "sign", record.Rollback.Evidence)
+			"It will compare its Raft log with the other witnesses before it votes", "reason", record.Rollback.Evidence)
 	}
 	record.VMGeneration = generation // The new ID and the suspected rollback are saved in one write.
 	return record.save()

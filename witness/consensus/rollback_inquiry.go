@@ -107,11 +107,11 @@ func (n *Node) checkRollbackResolved() error {
 	defer n.guard.mu.Unlock()
 	what := "was rolled back to an earlier state"
 	if incident := n.guard.record.Rollback; incident != nil && incident.GenerationOnly {
-		what = "may have been rolled back (its VM generation ID changed)"
+		what = "may have been rolled back to a snapshot (its VM generation ID changed)"
 	} else if incident != nil && incident.Moved {
 		what = "has moved to another machine"
 	}
-	return errors.New(what + " and is not voting: " +
+	return errors.New(what + " and is not voting. At the moment, " +
 		cmp.Or(n.guard.waitReason, "it is comparing its Raft log with the other witnesses"))
 }
 
@@ -131,9 +131,9 @@ func (n *Node) recordRollback(expectedIndex, foundIndex uint64, evidence string)
 	n.guard.resolved = false
 	record.startRollback(&rollback{ExpectedIndex: expectedIndex, FoundIndex: foundIndex, Evidence: evidence})
 	n.opts.Log.Error("this witness was rolled back to an earlier state, for example by a restored VM snapshot. "+
-		"It will compare its Raft log with the other witnesses before it votes", "sign", evidence)
+		"It will compare its Raft log with the other witnesses before it votes", "reason", evidence)
 	if err := record.save(); err != nil {
-		n.opts.Log.Error("cannot record on disk that this witness is running from an old copy of its data. "+
+		n.opts.Log.Error("this witness detected that it was rolled back, but cannot save that finding. "+
 			"Check the disk",
 			"err", err)
 	}
@@ -220,7 +220,7 @@ func (n *Node) detectRollback(from string, seen *lastSeen) {
 		n.noteDisplacement()
 	}
 	if contradiction != nil {
-		n.recordRollback(seen.Index, last, from+" noticed that on "+n.opts.Name+", "+contradiction.Error())
+		n.recordRollback(seen.Index, last, contradiction.Error()+" (reported by "+from+")")
 	}
 }
 

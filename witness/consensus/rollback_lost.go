@@ -123,7 +123,8 @@ func (n *Node) saveLostEntries(first, commitIndex uint64) error {
 	}
 	path := filepath.Join(n.opts.DataDir, fmt.Sprintf("lost-%d-%d.jsonl", first, last))
 	if err := atomicfile.Write(path, out.Bytes(), 0o600); err != nil {
-		return fmt.Errorf("cannot save a copy of Raft log entries %d to %d, which the other witnesses have lost: %w",
+		return fmt.Errorf("cannot save a copy of Raft log entries %d to %d, which the other witnesses have lost. "+
+			"Cause: %w",
 			first, last, err)
 	}
 	// The record is Resolved from the start, because this witness has forgotten nothing and need
@@ -159,8 +160,9 @@ func (m *bootRecord) restoreCommitIndex(st *stores) error {
 	m.CommitIndex = 0
 	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= incident.FirstLostIndex {
 		return fmt.Errorf("this witness cannot start, because its data no longer matches the other witnesses. They "+
-			"have lost Raft log entries that this witness still has. Entries %d to %d are saved in %s. Remove this "+
-			"witness from the witness cluster, empty its data directory, and join it under a new name",
+			"have lost Raft log entries that this witness still has. Entries %d to %d are saved in %s. "+
+			"Copy that file to a safe place. Then remove this witness from the witness cluster, "+
+			"empty its data directory, and join it under a new name",
 			incident.FirstLostIndex, incident.ExpectedIndex, incident.SavedEntriesFile)
 	}
 	return nil

@@ -112,7 +112,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			n.guard.mu.Unlock()
 			if err != nil {
 				n.opts.Log.Warn(
-					"a disk write failed, so the event log may show an event about this witness twice. Check the disk",
+					"a disk write failed, so the event log may report this witness's rollback twice. Check the disk",
 					"err", err,
 				)
 			}
@@ -140,18 +140,20 @@ func (r *rollback) formatEvent(name string) string {
 	if r.GenerationOnly {
 		was = "may have been"
 	}
-	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d. "+
-		"It compared its Raft log with the other witnesses before it voted again. Evidence: %s",
-		name, was, r.FoundIndex, r.Evidence)
-	if r.FirstLostIndex > 0 {
-		return text +
-			fmt.Sprintf(". Committed entries %d to %d and the changes recorded in them are lost",
-				r.FirstLostIndex, r.ExpectedIndex)
+	evidence := r.Evidence
+	if r.Moved {
+		evidence = "it has moved to another machine (" + evidence + ")"
 	}
-	if r.TooFewReliablePeers {
-		return text + ". It is unknown whether entries were lost. If the witness machines were restored from " +
-			"snapshots, follow docs/guides/backup.md. If no snapshot was restored, " +
-			"give each VM a fixed generation ID to prevent false alarms"
+	outcome := "No entries are known to be lost"
+	switch {
+	case r.FirstLostIndex > 0:
+		outcome = fmt.Sprintf("Committed entries %d to %d are lost, because no other witness reported having them. "+
+			"Check for missing changes (see docs/guides/backup.md)", r.FirstLostIndex, r.ExpectedIndex)
+	case r.TooFewReliablePeers:
+		outcome = "It is unknown whether entries were lost, because too few witnesses were unaffected. " +
+			"If VM snapshots were restored, follow docs/guides/backup.md. " +
+			"Otherwise, give each VM a fixed generation ID to prevent false alarms"
 	}
-	return text + ". No entries are known to be lost"
+	return fmt.Sprintf("witness %[1]s %[2]s rolled back to an old copy of its data (Raft log entry %[3]d). "+
+		"It is voting again. %[4]s. Evidence: %[5]s", name, was, r.FoundIndex, outcome, evidence)
 }

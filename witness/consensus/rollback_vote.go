@@ -8,8 +8,8 @@ import (
 )
 
 var errVoteBelowFloor = errors.New(
-	"this witness refused to vote for a Raft election candidate that may be missing data. " +
-		"This is not a disk error, but a precaution after this witness was rolled back to an earlier state",
+	"this witness withheld its vote on purpose, and no disk write failed. " +
+		"The witness is catching up after a rollback, and votes only for a candidate with an up-to-date Raft log",
 )
 
 // voteGate keeps a rolled-back witness from voting for a candidate whose log is behind the log that

@@ -78,9 +78,9 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
 		//nolint:staticcheck // The message starts with a proper name.
-		return fmt.Errorf("Raft log entry %d cannot be skipped. The Quorate version that previously ran on this "+
-			"witness may already have applied the entry. "+
-			"Skipping it could leave the witnesses with different data. Run that version on this witness again",
+		return fmt.Errorf("Raft log entry %d cannot be skipped. "+
+			"Instead, reinstall the Quorate version that this witness ran before the current one. "+
+			"That version may have applied the entry, so a skip could leave the witnesses with different data",
 			at.Index)
 	}
 	return nil
@@ -156,7 +156,7 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 		next = "Do not run `witnessd skip-entry`. " + skipErr.Error()
 	}
 	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d, "+
-		"command %s): %v\n%s. "+
+		"command %s). Cause: %v\n%s. "+
 		"See docs/guides/replace-witness.md", logEntry.Index, logEntry.Term, skippedCommand(logEntry).Kind, cause, next)
 	n.opts.Log.Error(message)
 	n.opts.crash(message)

@@ -408,7 +408,7 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	}
 	if err != nil {
 		_ = c.Close()
-		return nil, fmt.Errorf("cannot connect to witness %q at %s: %w", name, addr, err)
+		return nil, fmt.Errorf("cannot connect to witness %q at %s. Details: %w", name, addr, err)
 	}
 	return conn, c.SetDeadline(time.Time{})
 }

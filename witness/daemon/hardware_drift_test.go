@@ -91,7 +91,7 @@ func TestDrift(t *testing.T) {
 		}
 	}
 	isMissingReport := func(a api.Condition) bool {
-		return strings.Contains(a.Text, "cannot compare w3 with the other witnesses")
+		return strings.Contains(a.Text, "cannot compare the settings of w3 with the other witnesses")
 	}
 	isW3Down := func(a api.Condition) bool {
 		return a.Kind == alert.WitnessDown && strings.Contains(a.Text, "w3 is not running")

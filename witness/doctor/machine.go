@@ -347,7 +347,7 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 		return newFinding(false, "start the witness with the packaged systemd unit. "+
 			"Alternatively, make "+hw.VMGenerationIDFile+
 			" readable for the witness user before each start",
-			"cannot read the VM generation ID (%v). %s", err, risk)
+			"cannot read the VM generation ID. %s. Cause: %v", risk, err)
 	case id == "" && root.Board().Virtual:
 		return asAdvice(newFinding(false,
 			"with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. On other "+
@@ -368,8 +368,7 @@ func CheckSecretPermissions(files []string) (out []api.Condition) {
 		}
 		if classes := unneededReaders(info); classes != "" {
 			out = append(out, newFinding(true,
-				"chmod "+classes+"-rwx "+file+" (the witness user must still own the file or belong to the file's "+
-					"group). "+
+				"chmod "+classes+"-rwx "+file+" (the witness user must still be able to read the file). "+
 					"If other users can log in to this machine, also replace the secret, because they may have read it",
 				"other users can read the secret in %s (mode %04o)", file, info.Mode().Perm())...)
 		}

@@ -36,7 +36,7 @@ func checkDataDirPermissions(_ context.Context, m *Machine) []api.Condition {
 	}
 	if info.Mode().Perm()&0o077 != 0 {
 		return newFinding(false, "chmod 700 "+m.DataDir,
-			"other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())
+			"other users can access the data directory (mode %04o). It contains keys", info.Mode().Perm())
 	}
 	return nil
 }

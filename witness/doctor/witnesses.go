@@ -102,7 +102,7 @@ func checkMembership(_ context.Context, responses *WitnessResponses) []api.Condi
 		steps = health.AdaptForAppliances(steps, membership.ApplianceNames(responses.Status[server].Witnesses))
 		out = append(out, api.Condition{
 			Severe:    true,
-			Text:      name + " is running, but is not in the same witness cluster as the other witnesses",
+			Text:      name + " is running, but is not in the same witness cluster as the others",
 			NextSteps: steps,
 		})
 	}
@@ -157,8 +157,8 @@ func checkFormerAddresses(_ context.Context, responses *WitnessResponses) (out [
 		if f, ok := responses.findFormerAddress(server); ok {
 			former := membership.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
 			out = append(out,
-				newFinding(false, "run `witnessctl status` on each client. That command also saves the new address "+
-					"in client.yaml. Correct the address manually wherever it is set with --server or QUORATE_SERVER",
+				newFinding(false, "to save the new address in client.yaml, run `witnessctl status` on each client. "+
+					"Correct the address manually wherever it is set with --server or QUORATE_SERVER",
 					"this client still connects to %s", former)...)
 		}
 	}

@@ -101,7 +101,7 @@ func Compare(all []ReceivedReport, now time.Time) []Difference {
 	for _, h := range all {
 		if h.Err != "" {
 			text := fmt.Sprintf(
-				"cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err,
+				"cannot compare the settings of %s with the other witnesses. Details: %s", h.Node, h.Err,
 			)
 			steps := append(health.UnreachableWitnessSteps(h.Node), api.Remedy{
 				Text: "an older version may be unable to report its settings. " +
@@ -237,8 +237,8 @@ func compareSettings(reports []ReceivedReport, add func(Difference)) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		compareValues(reports, "drift.settings", true, "the setting "+name,
-			stepOnEachWitness("set "+name+" in witnessd.yaml to the same value as on the other witnesses, "+
-				"and then restart the witness:", "systemctl restart witnessd"),
+			stepOnEachWitness("set "+name+" in witnessd.yaml to the same value as on the other witnesses. "+
+				"Then restart the witness:", "systemctl restart witnessd"),
 			func(r *WitnessReport) string { return "`" + cmp.Or(r.Settings[name], "none") + "`" }, add)
 	}
 }

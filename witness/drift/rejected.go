@@ -32,7 +32,7 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 		switch r.Port {
 		case PortQnetd:
 			diff.Severe = true // The corosync cluster runs without its quorum device.
-			diff.Text = fmt.Sprintf("%s rejects the corosync cluster %q, which connects from %s: %s",
+			diff.Text = fmt.Sprintf("%s rejects the corosync cluster %q, which connects from %s. Details: %s",
 				report.Node, r.Client, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{
@@ -52,7 +52,7 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		case PortSentinel:
-			diff.Text = fmt.Sprintf("%s rejects a Sentinel client that connects from %s: %s",
+			diff.Text = fmt.Sprintf("%s rejects a Sentinel client that connects from %s. Details: %s",
 				report.Node, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{

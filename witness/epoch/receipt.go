@@ -52,7 +52,7 @@ func (r *Receipt) Check(keys []Key, want Expected) (*Token, error) {
 // token to the request, so a replayed older token cannot appear fresh.
 func (r *Receipt) checkAt(keys []Key, want Expected, boot string, now time.Duration) (*Token, error) {
 	if r.Nonce == "" || r.BootID == "" {
-		return nil, fmt.Errorf("%w. A token counts as stale if the time of its request was not saved. "+
+		return nil, fmt.Errorf("%w. The saved epoch token is incomplete, so its age cannot be checked. "+
 			"Request a new token", ErrStale)
 	}
 	want.Nonce = r.Nonce

@@ -52,7 +52,7 @@ func (a *api) authorizeUnary(
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
-		a.reportRejection(ctx, acc, "an etcd request timed out on the witness")
+		a.reportRejection(ctx, acc, "the witness did not complete an etcd request in time")
 	}
 	a.quotas.forAccount(acc).chargeResponse(res)
 	return res, err

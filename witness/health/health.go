@@ -118,7 +118,7 @@ var Causes = []CauseInfo{
 		CauseReady, Protected,
 		"failover is automatic and safe if the primary's host fails. " +
 			"This is true even if the host's BMC or its whole site fails too. " +
-			"The witness cluster itself has this status if any one witness can fail without a loss of quorum",
+			"When shown for the witnesses, this status means that they keep quorum if any one of them fails",
 		"",
 	},
 	{
@@ -251,8 +251,10 @@ var Causes = []CauseInfo{
 		"an operator must fence a failed corosync node before another node gets the quorum device's vote. This " +
 			"happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
 		"test the fence devices and set `fencing: proactive`, so that the witnesses fence the node. " +
-			"Alternatively, switch to the `ffsplit` algorithm. Quorate assumes that `wait_for_all` is on. " +
-			"Only if it is off in corosync.conf, set `wait_for_all: no` in the cluster's Quorate configuration",
+			"Alternatively, switch to the `ffsplit` algorithm. " +
+			"A third option applies only to `lms` with `wait_for_all` turned off in corosync.conf. " +
+			"In that case, set `wait_for_all: no` in the cluster's Quorate configuration too. " +
+			"Otherwise, Quorate assumes that it is on",
 	},
 	{
 		CauseUnconfiguredNode, Unprotected,

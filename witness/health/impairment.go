@@ -136,13 +136,14 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		return []api.Remedy{
 			{Text: "start the other witnesses if they are down. " +
 				"This witness rejoins automatically as soon as they respond"},
-			{Text: "if only the VM generation ID has changed, the witness can rejoin without waiting for the others. " +
-				"Allow this only if you are sure that the VM was not restored from a snapshot. " +
-				"Set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and restart the witness"},
+			{Text: "a report that the VM generation ID changed can be a false alarm. " +
+				"Override it only if you are sure that the VM was not restored from a snapshot. " +
+				"To do so, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml and restart the witness. " +
+				"This works only if the changed ID is the only sign of a rollback"},
 			{
 				Text: "only if the missing witnesses are permanently lost, recover without them as a last resort. " +
-					"Stop all surviving witnesses. Then run the recovery on one of them, preferably one whose data " +
-					"was not rolled back to an older copy:",
+					"Stop all surviving witnesses. Then run the recovery on just one of them. " +
+					"If a survivor was not rolled back, use that survivor instead of " + name + ":",
 				Host:    name,
 				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
 			},
@@ -163,10 +164,9 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		}
 	case ImpairedMovedOrCopied:
 		return []api.Remedy{
-			{Text: "if the machine that reports this problem is an unwanted copy of " + name + ", shut it down"},
+			{Text: "decide which machine should run " + name + ", and shut down every other copy of that witness"},
 			{
-				Text: "if you moved the witness to this machine on purpose, shut down every other copy of the " +
-					"witness and confirm the move:",
+				Text: "then, if the only remaining copy does not vote, confirm the move on its machine:",
 				Host: name, Command: "witnessd confirm-move",
 			},
 		}
@@ -188,7 +188,7 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			{Text: "start the witnesses that are down. " +
 				"The witnesses then compare their data. " +
 				"Each witness whose data matches the majority resumes automatically"},
-			{Text: "if those witnesses are permanently lost, choose the witness whose data you trust. " +
+			{Text: "if the missing witnesses are permanently lost, choose the witness whose data you trust. " +
 				"Then recover from that witness (docs/guides/replace-witness.md)"},
 		}
 	case ImpairedSkippingEntry:

@@ -87,23 +87,24 @@ const (
 // applianceAlternatives lists what the operator of an appliance does instead of a step that needs a
 // shell. The first entry whose match occurs in the text or command of the step applies, and the
 // last entry matches every step. In text and command, TEXT stands for the text of the original
-// step, and NAME for the name of the witness.
+// step, SENTENCE for that text with a period in place of its final colon, and NAME for the name of
+// the witness.
 var applianceAlternatives = []struct{ match, text, command string }{
 	{
 		"witnessd recover",
-		"TEXT put a recover.yaml file on its QUORATE partition and start the appliance. " +
+		"SENTENCE On an appliance, put a recover.yaml file on the QUORATE partition and start the appliance. " +
 			"The recovery runs at boot (docs/guides/backup.md)", "",
 	},
 	{
 		"witnessd confirm-move",
-		"TEXT put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition. " +
+		"SENTENCE To confirm, put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition. " +
 			"Then start the appliance",
 		"",
 	},
 	{
 		"witnessd.yaml",
-		"TEXT power NAME off, put the edited witnessd.yaml in the `quorate` directory on its QUORATE partition, and " +
-			"power it on again (docs/guides/appliance.md)",
+		"SENTENCE On an appliance, power NAME off, put the edited witnessd.yaml in the `quorate` directory on its " +
+			"QUORATE partition, and power it on again (docs/guides/appliance.md)",
 		"",
 	},
 	{
@@ -126,8 +127,8 @@ var applianceAlternatives = []struct{ match, text, command string }{
 		"",
 	},
 	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
-	{"ss -l", "NAME is an appliance and runs no other service that you could stop. " +
-		"Check which ports are open on the other witnesses", ""},
+	{"ss -l", "NAME is an appliance, so the extra port belongs to a built-in service. " +
+		"Check whether the other witnesses should have that port open too", ""},
 	{"nft ", "NAME is an appliance and manages its own firewall. Check the firewall rules of the other witnesses for " +
 		"unwanted changes", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
@@ -141,7 +142,8 @@ func AdaptForAppliances(steps []api.Remedy, appliances []string) []api.Remedy {
 		if step.Command == "" || !slices.Contains(appliances, step.Host) {
 			continue
 		}
-		placeholders := strings.NewReplacer("TEXT", step.Text, "NAME", step.Host)
+		placeholders := strings.NewReplacer("TEXT", step.Text, "NAME", step.Host,
+			"SENTENCE", strings.TrimSuffix(step.Text, ":")+".")
 		for _, alternative := range applianceAlternatives {
 			if strings.Contains(step.Text+" "+step.Command, alternative.match) {
 				out[i] = api.Remedy{

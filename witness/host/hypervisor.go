@@ -114,9 +114,9 @@ func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
 // checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {
-		v.Add(path+".hypervisor", "device %q cannot power off a hypervisor, because it uses the driver %s. "+
-			"Remove `hypervisor` from this device. That key is only for the BMC or the PDU outlets of a "+
-			"hypervisor", d.Name, d.Driver)
+		v.Add(path+".hypervisor", "remove the key `hypervisor` from device %q. "+
+			"That key marks the BMC or the PDU outlets of a physical hypervisor. "+
+			"The driver %s cannot power off a hypervisor", d.Name, d.Driver)
 	}
 }
 
@@ -137,14 +137,14 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		}
 		switch {
 		case d.Hypervisor != hypervisor:
-			v.Add(at, "fencing level %d of host %q powers off hypervisor %s. "+
-				"However, the level also contains device %q, which does not power off the same hypervisor. "+
+			v.Add(at, "fencing level %d of host %q mixes devices for different machines. "+
+				"One device has `hypervisor: %s`, but device %q does not. "+
 				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
 			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
 				"Quorate needs a `libvirt` or `proxmox` device to check where the VM runs. "+
-				"Add such a device as fencing level 1. Otherwise, remove the hypervisor's level and rely on "+
-				"synchronous replication to prevent split-brain", h.Name, d.Name)
+				"Add such a device as fencing level 1. Otherwise, remove %[2]q from the host's `fence` list "+
+				"and rely on synchronous replication to prevent split-brain", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
 			v.Add(at, "Quorate needs a libvirt connection to hypervisor %s to detect its failure. "+
 				"In device %q, add a URI with %[1]s as its host name to the list in `url`",

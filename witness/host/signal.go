@@ -248,12 +248,12 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	ok := down > 0 && up == 0
 	text := "no witness reports that " + host + " has disconnected"
 	if down > 0 {
-		remaining := "now connected to none"
+		text = fmt.Sprintf("%s is no longer connected to any available witness. It lost its connections to %s",
+			host, textutil.FormatCount(down, "witness"))
 		if up > 0 {
-			remaining = "still connected to " + textutil.FormatCount(up, "witness")
+			text = fmt.Sprintf("%s has lost its connections to %s and is still connected to %s",
+				host, textutil.FormatCount(down, "witness"), textutil.FormatCount(up, "witness"))
 		}
-		text = fmt.Sprintf("%s has lost its connections to %s and is %s",
-			host, textutil.FormatCount(down, "witness"), remaining)
 	}
 	return ok, health.Finding{
 		Rule: "signal.session", Verdict: health.VerdictOf(ok),
@@ -314,9 +314,9 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		case v.Now.Sub(sig.At) > signalMaxAge:
 		case sig.Kind == SignalRejected:
 			rejections = append(rejections,
-				fmt.Sprintf("witness %s rejected the host's requests (%s)", sig.Witness, sig.Detail))
+				fmt.Sprintf("Witness %s did not serve the host's requests (%s)", sig.Witness, sig.Detail))
 		case sig.Kind == SignalOverloaded:
-			overloads = append(overloads, fmt.Sprintf("witness %s was overloaded (%s)", sig.Witness, sig.Detail))
+			overloads = append(overloads, fmt.Sprintf("Witness %s was overloaded (%s)", sig.Witness, sig.Detail))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
 		}
 	}
@@ -328,11 +328,11 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		Inputs:  fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(rejections), len(listening), len(v.Voters)),
 	}
 	if ok {
-		finding.Text = host + " appears to be down. A false alarm is unlikely, because no witness has recently " +
-			"rejected a request from the host"
+		finding.Text = "there is no sign that the witnesses caused the loss of contact with " + host +
+			". No witness has recently rejected a request from the host"
 	} else {
-		reasons := strings.Join(append(rejections, overloads...), " and ")
-		finding.Text = fmt.Sprintf("the failure of %s may be a false alarm, because %s", host, reasons)
+		reasons := strings.Join(append(rejections, overloads...), ". ")
+		finding.Text = fmt.Sprintf("the failure of %s may be a false alarm. %s", host, reasons)
 	}
 	return ok, finding
 }

@@ -108,9 +108,9 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 			errs = append(errs, p.Witness+" is down or unhealthy, so its last check of the device is outdated")
 		}
 	}
-	checked := "no witness has checked whether the device is reachable"
+	checked := "No witness has checked whether the device is reachable"
 	if len(ready) > 0 {
-		checked = "the device is reachable from " + strings.Join(ready, ", ")
+		checked = "The device is reachable from " + strings.Join(ready, ", ")
 	}
 	out := api.FencePathView{
 		Host:   name,
@@ -128,13 +128,13 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 		out.Status, out.Text = "unreachable", textutil.JoinFirst(errs, 3)
 	case v.State.Config.Device(step.Device).FencesStorage():
 		out.Status, out.Text = "storage", fmt.Sprintf(
-			"the device can add %s to the Ceph blocklist, and leaves the host running (%s)", name, checked)
+			"the device can add %s to the Ceph blocklist, and leaves the host running. %s", name, checked)
 	case trust.FollowsHost:
 		out.Status, out.Text = "tested", fmt.Sprintf(
-			"the witnesses have verified that the device powers off %s (%s)", name, checked)
+			"the witnesses have verified that the device powers off %s. %s", name, checked)
 	default:
 		out.Status, out.Text = "untested", fmt.Sprintf(
-			"the witnesses have never verified that the device powers off %s (%s)", name, checked)
+			"the witnesses have never verified that the device powers off %s. %s", name, checked)
 	}
 	return out
 }

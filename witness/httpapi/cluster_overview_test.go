@@ -34,7 +34,7 @@ func TestClusterOverview(t *testing.T) {
 	must.Equal(t, fmt.Sprint(o.Lease.TTL, *o.Lease.SecondsLeft, o.Forecast.Candidates, *o.Forecast.Lag),
 		"20 17 [pg2 pg3] 100")
 	assertContains(t, fmt.Sprint(o.FencePaths),
-		"true tested the witnesses have verified that the device powers off db1 (the device is reachable from w1)",
+		"true tested the witnesses have verified that the device powers off db1. The device is reachable from w1",
 		"false unreachable w1: no route", "false wrong off while it lived")
 
 	res, _ := d.doRequest("GET", path, "")

@@ -116,14 +116,14 @@ func (a *API) tryChangeConfig(
 	}
 	if stale || !sameLosses(**reviewedLosses, out.Losses) {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
-			"nothing was applied, because the configuration has changed since you reviewed the change. "+
-				"Your change now disrupts", nil)
+			"nothing was applied, because the configuration has changed since your review. "+
+				"Disruptions to confirm", nil)
 	}
 	// Without a quorum, skip this check. The commit below then fails with the error for a read-only
 	// witness.
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
-			"nothing was applied, because the change disrupts running services. You must confirm the disruption of",
+			"nothing was applied, because the change disrupts running services. Disruptions to confirm",
 			names)
 	}
 	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: resolveAuthor(ctx, in.By, "").by}
@@ -171,7 +171,7 @@ func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, name
 	}
 	text := []string{why + ": " + cmp.Or(strings.Join(names, ", "), "none")}
 	for _, l := range plan.Losses {
-		text = append(text, fmt.Sprintf("  %s %s: %s", l.Kind, l.Name, l.Text))
+		text = append(text, fmt.Sprintf("  - %s %s: %s", l.Kind, l.Name, l.Text))
 	}
 	if len(names) > 0 {
 		text = append(text, fmt.Sprintf("Review the change with `witnessctl apply --dry-run`. "+

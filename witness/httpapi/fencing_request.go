@@ -133,7 +133,7 @@ func summarizeDryRun(v *witness.View, verdict *cluster.Verdict, allowStorage boo
 	case p == nil:
 		return verdict.Summary
 	case p.Refuse:
-		return fmt.Sprintf("the request would be rejected by rule %s: %s", p.Rule, p.Reason)
+		return fmt.Sprintf("the request would be rejected by rule %s. Reason: %s", p.Rule, p.Reason)
 	case p.AwaitApproval:
 		return "the request would wait for approval from a second user"
 	case p.JoinAction != "":

@@ -60,8 +60,8 @@ func (a *API) streamLiveReads(ctx context.Context, in *liveInput) (*huma.StreamR
 	}
 	if len(errs) > 0 {
 		return nil, errorf(entry.CodeInvalid,
-			"cannot stream %s. Set the `read` parameter to the path of a GET request whose response has an ETag "+
-				"header, without the parameters `index`, `wait` and `consistent`", strings.Join(errs, ", "))
+			"cannot stream %s. A path in `read` must not have the parameters `index`, `wait` or `consistent`. "+
+				"Only GET endpoints that return an ETag header can be streamed", strings.Join(errs, ", "))
 	}
 	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {
 		writeEventStreamHeader(w)

@@ -132,7 +132,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	}
 	next, err := snap.buildStore()
 	if err != nil {
-		return fmt.Errorf("the data in Quorate's etcd-compatible store is damaged (%w)", err)
+		return fmt.Errorf("the data in Quorate's etcd-compatible store is damaged. Details: %w", err)
 	}
 	*s = *next
 	return nil

@@ -123,7 +123,15 @@ func (d *decoder) chargeBudget(n *yaml.Node, path string) bool {
 func (d *decoder) addTypeError(n *yaml.Node, path, want string) {
 	d.invalid[path] = true
 	subject := cmp.Or(path[strings.LastIndexByte(path, '.')+1:], "the file")
-	d.addError(n, path, "%s must be %s, not %s", subject, want, describeNode(n))
+	advice := ""
+	if want == "text" && n.ShortTag() == "!!bool" {
+		advice = ". Put the value in quotes if you mean it as text"
+		switch subject {
+		case "wait_for_all", "strict_lms":
+			want, advice = `"yes" or "no"`, ""
+		}
+	}
+	d.addError(n, path, "%s must be %s, not %s%s", subject, want, describeNode(n), advice)
 }
 
 // describeNode returns a short description of a YAML value for an error message.
@@ -135,7 +143,7 @@ func describeNode(n *yaml.Node) string {
 		return "a list"
 	}
 	if n.ShortTag() == "!!bool" {
-		return n.Value + " (a boolean; put it in quotes to use it as text)"
+		return "the boolean " + n.Value
 	}
 	return fmt.Sprintf("%.200q", n.Value)
 }

@@ -10,7 +10,7 @@ var changeEffects = map[string]string{
 	"sites.jurisdiction": "the jurisdiction is used for data residency rules. " +
 		"If a site has no healthy target, DNS pools with `routing_policy: network` prefer another site in the same " +
 		"jurisdiction",
-	"sites.egress_price": "this price is used only to show the cost of the replication traffic from this site",
+	"sites.egress_price": "this price per GiB is used only to show the cost of replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
 
@@ -41,14 +41,14 @@ var changeEffects = map[string]string{
 	"+clusters": "the witnesses manage this cluster from now on",
 	"-clusters": "the witnesses stop managing this cluster. " +
 		"They keep its failover history and its promotion counter (epoch)",
-	"clusters.kind": "the kind of a cluster cannot be changed. " +
-		"Configure a cluster with a new name instead",
-	"clusters.namespace": "this setting determines the path of the cluster's etcd keys, so it cannot be changed. " +
-		"Configure a cluster with a new name instead",
-	"clusters.scope": "this setting determines the path of the cluster's etcd keys, so it cannot be changed. " +
-		"Configure a cluster with a new name instead",
-	"clusters.corosync_cluster_name": "the corosync name of a cluster cannot be changed. " +
-		"Configure a cluster with a new name instead",
+	"clusters.kind": "this change is not allowed, because a cluster's kind is permanent. " +
+		"Add a new cluster with a different `name` instead",
+	"clusters.namespace": "this change is not allowed, because it would move the cluster's etcd keys. " +
+		"Add a new cluster with a different `name` instead",
+	"clusters.scope": "this change is not allowed, because it would move the cluster's etcd keys. " +
+		"Add a new cluster with a different `name` instead",
+	"clusters.corosync_cluster_name": "this change is not allowed, because the corosync name is permanent. " +
+		"Add a new cluster with a different `name` instead",
 	"clusters.zone": "the DNS names of the cluster move to the new zone, " +
 		"and the old names stop resolving",
 	"clusters.fencing": "`fencing` controls whether a failed primary must be fenced before a replica " +
@@ -87,9 +87,9 @@ var changeEffects = map[string]string{
 	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
 		"Each member keeps using the previous `ttl` until it starts a new session, for example when its agent restarts",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
-	"clusters.self_fencing": "with `watchdog`, a failover trusts only a hardware watchdog to self-fence the old " +
-		"primary. With `software`, it also trusts witness-agent alone, which risks split-brain. " +
-		"If the cluster has `fencing: self`, only members with a trusted method can be promoted",
+	"clusters.self_fencing": "the value `watchdog` requires a hardware watchdog for self-fencing. " +
+		"The value `software` relies on witness-agent even without a watchdog, which risks split-brain. " +
+		"In a cluster with `fencing: self`, a member that cannot self-fence is never promoted",
 	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",

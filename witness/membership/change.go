@@ -144,7 +144,8 @@ func (j *changeEvaluator) findWitness(name string) *Witness {
 func (j *changeEvaluator) recordViolation(rule string, overridable bool, format string, args ...any) {
 	if overridable && slices.Contains(j.change.Override, rule) {
 		j.result.Warnings = append(j.result.Warnings,
-			"safety rule "+rule+" was overridden. The risk remains: "+fmt.Sprintf(format, args...))
+			"safety rule "+rule+" was overridden, but the risk remains. The rule reported: "+
+				fmt.Sprintf(format, args...))
 		return
 	}
 	if j.result.Rule == "" {
@@ -178,8 +179,9 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,
 			"after this change, a single witness failure would cause a loss of quorum. "+
-				"Currently, %d of the %d voting witnesses can fail safely. "+
-				"Add a witness first, or use `witnessctl witness replace`", before.FailureTolerance, before.Voters)
+				"Add a witness first, or use `witnessctl witness replace`. "+
+				"Without this change, %d of the %d voting witnesses can fail safely",
+			before.FailureTolerance, before.Voters)
 	}
 }
 
@@ -278,8 +280,8 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 		return nil
 	}
 	return fmt.Errorf("%s is down, so the new witness %s cannot become a voter yet. "+
-		"Another voter would raise the number of votes needed, so a failure of the new witness would cause a loss of "+
-		"quorum. Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
+		"If %[2]s became a voter now and then failed, the witnesses would lose their quorum. "+
+		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 
 // evaluateRemoveOrDemote simulates demoting a witness for OpDemote, and removing it for any other

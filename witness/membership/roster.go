@@ -139,8 +139,7 @@ func (tx Tx) applyNodeKey(c NodeKey) {
 	switch {
 	case tx.State.nodeKeys.Len() >= maxNodeKeys:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"cannot store the public key of a witness, because keys are already stored for %d witnesses, which is "+
-				"the limit", maxNodeKeys)
+			"cannot store the public key of a witness. The limit of %d stored keys has been reached", maxNodeKeys)
 	case c.Node == "" || c.PublicKey == "" || len(c.Node)+len(c.PublicKey) > entry.MaxKeyText:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"internal error: a witness sent an invalid record of its public key. Please report this bug")

@@ -46,8 +46,8 @@ var signalClauses = map[string]struct{ down, up string }{
 	"session": {"%s is disconnected", "%s is connected"},
 	"renewal": {"the lease renewal for %s is overdue", "the lease renewal for %s is on time again"},
 	"overloaded": {
-		"it is overloaded and may fail to receive requests from %s", "it is no longer too overloaded to receive " +
-			"requests from %s",
+		"it is overloaded and may fail to receive requests from %s",
+		"its overload has ended, so it can receive requests from %s again",
 	},
 }
 

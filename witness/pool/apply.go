@@ -140,7 +140,8 @@ func (tx Tx) applyDecision(decision Decision) {
 	}
 	for _, name := range decision.Chosen {
 		if !tx.State.mayChooseTarget(old, name, decision.Up) {
-			tx.Err = entry.Unsafef("an automatic DNS update was skipped, because target %s of pool %s is not healthy",
+			tx.Err = entry.Unsafef("an automatic DNS update was skipped. "+
+				"It would have sent clients to target %s of pool %s, which is not healthy",
 				name, decision.Pool)
 			return
 		}

@@ -412,7 +412,9 @@ func (v View) checkStepOutcome(e *Execution, s *Step, c *cluster.Cluster) Outcom
 		return Outcome{OK: true, Text: c.Name + " is ready for the change of primary"}
 	}
 	expected := v.StandbyLag(c, s.Target)
-	return Outcome{OK: true, TargetLag: &expected, Text: c.Name + " can change its primary to " + expected.String()}
+	text := fmt.Sprintf("%s can change its primary to %s. Replica status: %s",
+		c.Name, expected.Member, expected.DescribeLag())
+	return Outcome{OK: true, TargetLag: &expected, Text: text}
 }
 
 // evaluateWaitCondition reports whether the `until` condition of a wait step is met, and describes
@@ -429,7 +431,7 @@ func (v View) evaluateWaitCondition(execution *Execution, step *Step, c *cluster
 		return v.evaluateRejoin(execution, step, c)
 	}
 	clusterHealth := v.clusterView().Health(c.Name)
-	return clusterHealth.Status.OK(), fmt.Sprintf("the health status of %s is %s: %s",
+	return clusterHealth.Status.OK(), fmt.Sprintf("the health status of %s is %s. Details: %s",
 		c.Name, clusterHealth.Status, clusterHealth.Reason)
 }
 

@@ -132,8 +132,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"this API request cannot switch over cluster %s, because the configured rule %q applies. "+
-						"This API cannot check rules. Use `witnessctl switchover %s`, which checks them",
+					"this API request cannot switch over cluster %s, because it cannot check rule %q. "+
+						"Run `witnessctl switchover %s` instead, which checks the rule first",
 					c.Name, rule.Name, name))
 			}
 		}

@@ -111,14 +111,15 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "a working postgres entry")
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "no postgres entry in `endpoints`")
 	r.standbys = []recovery.StandbyLag{{Member: "s", Measured: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0
 	r.expectRefusal(recovery.StartRequest{Plan: "app"}, "rule.db-first", "at south before step \"switchover-app\"",
 		"db has its primary at north")
-	r.expectRefusal(siteToSouth, "rule.one-stays", "requires 1 cluster to have the primary at north after step "+
-		"\"switchover-app\". The requirement is met by 0 of the 2")
+	r.expectRefusal(siteToSouth, "rule.one-stays", "requires at least 1 of its clusters to have the primary "+
+		"at north after step "+
+		"\"switchover-app\". At that point, ", "Clusters that qualify: 0 of 2")
 	r.expectRefusal(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare",
 		"db has no available replica")
 

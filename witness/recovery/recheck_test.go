@@ -119,7 +119,7 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	r.MustApply(r.SetPrincipalCommand("anna", access.KindUser, "viewer"))
 	r.Do(begin[0])
 	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(), "is no longer authorized",
-		"anna no longer has the permission switchover")
+		"anna no longer has the switchover permission")
 }
 
 func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {

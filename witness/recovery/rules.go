@@ -117,13 +117,19 @@ func (w *projection) evaluateRule(rule *RuleSpec, step *StepSpec, target string)
 	if rule.Precondition != "" {
 		when = "before"
 	}
+	subject, tally := "each of its clusters", fmt.Sprintf(". Clusters that qualify: %d of %d", met, len(statuses))
+	switch {
+	case len(statuses) == 1:
+		subject, tally = "cluster "+rule.evaluatedClusters()[0], ""
+	case required < len(statuses):
+		subject = fmt.Sprintf("at least %d of its clusters", required)
+	}
 	return health.Finding{
 		Rule:    "rule." + rule.Name,
 		Verdict: health.VerdictOf(met >= required),
 		Inputs:  fmt.Sprintf("met=%d at_least=%d", met, required),
-		Text: fmt.Sprintf("rule %q requires %s to %s %s step %q. The requirement is met by %d of the %d "+
-			"that the rule covers: %s", rule.Name, textutil.FormatCount(required, "cluster"), requirement,
-			when, step.ID, met, len(statuses), textutil.JoinFirst(statuses, 5)),
+		Text: fmt.Sprintf("rule %q requires %s to %s %s step %q. At that point, %s%s",
+			rule.Name, subject, requirement, when, step.ID, textutil.JoinFirst(statuses, 5), tally),
 	}
 }
 
@@ -160,11 +166,11 @@ func (w *projection) meetsCondition(
 			qualifies = rule.allowsLag(standby)
 		}
 		if qualifies {
-			return true, "has " + standby.String()
+			return true, "has replica " + standby.String()
 		}
 		descriptions = append(descriptions, standby.String())
 	}
-	return false, "has " + strings.Join(descriptions, " and ")
+	return false, "has replica " + strings.Join(descriptions, " and replica ")
 }
 
 // availableStandbys returns the standbys of a cluster that count for a rule: the eligible members,
@@ -218,8 +224,8 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at last report; time lag and sync state are unknown without a working "+
-			"postgres entry in `endpoints`", textutil.FormatCount(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at last report; no postgres entry in `endpoints` has measured "+
+			"the time lag or sync state", textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

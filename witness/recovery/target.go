@@ -349,7 +349,7 @@ func (v View) checkPrimaryChange(
 func (v View) checkTargetEligible(e *Execution, c *cluster.Cluster, target string) []health.Finding {
 	if err := v.State.clusters.CheckGroupResidency(c, target); err != nil {
 		return []health.Finding{
-			newRefusal(cluster.RuleResidency, "%s cannot become the primary of %s: %s", target, c.Name, err),
+			newRefusal(cluster.RuleResidency, "%s cannot become the primary of %s. Reason: %s", target, c.Name, err),
 		}
 	}
 	reason := v.StandbyLag(c, target).IneligibleReason
@@ -357,7 +357,8 @@ func (v View) checkTargetEligible(e *Execution, c *cluster.Cluster, target strin
 		return nil
 	}
 	return []health.Finding{
-		e.ApplyOverride(newRefusal("plan.standby", "%s cannot become the primary of %s: %s", target, c.Name, reason)),
+		e.ApplyOverride(newRefusal("plan.standby", "%s cannot become the primary of %s. Reason: %s", target,
+			c.Name, reason)),
 	}
 }
 

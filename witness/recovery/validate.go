@@ -164,7 +164,7 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 	}
 	switch {
 	case rule.Site != "" && condition != ConditionAtSite:
-		c.Add(path+".site", "`site` cannot be used with the condition `%s`. It applies only to `at-site`", condition)
+		c.Add(path+".site", "`site` applies only to the condition `at-site`, not to `%s`", condition)
 	case rule.Site != "" && !c.DefinedNames("site")[rule.Site]:
 		c.AddMissing("site", rule.Site, path+".site", "site %q is not configured", rule.Site)
 	case rule.Site == "" && rule.Invariant == ConditionAtSite:
@@ -176,7 +176,7 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 	case condition == ConditionLowLag && (rule.MaxLagTime < 0 || !hasLimit):
 		c.Add(path, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag` (in bytes)")
 	case condition != ConditionLowLag && (rule.MaxLagTime < 0 || hasLimit):
-		c.Add(path, "`max_lag_time` and `max_lag` cannot be used with the condition `%s`. They apply only to `low-lag`",
+		c.Add(path, "`max_lag_time` and `max_lag` apply only to the condition `low-lag`, not to `%s`",
 			condition)
 	}
 }

@@ -224,7 +224,7 @@ func (w *stepGraph) checkHostMajority(s *StepSpec) {
 		if off := w.hostsOffAfter(s, spec); 2*len(off) > len(spec.Members) {
 			hosts := textutil.JoinFirst(textutil.SortedKeys(off), 5)
 			w.addError(s, "step %q could leave most hosts of cluster %q powered off. "+
-				"%d of %d hosts would be off (%s). "+
+				"%d of %d hosts would be off: %s. "+
 				"Power a host on again before this step", s.ID, name, len(off), len(spec.Members), hosts)
 		}
 	}

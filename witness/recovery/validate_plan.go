@@ -187,9 +187,11 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 		c.checkWaitStep(path, step)
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
-		if step.isAgentCheck() && (step.Endpoint != "" || hasSinglePrimary) {
-			c.addRequirement(path, step, "a corosync cluster and must not set `endpoint`, because its `checks` "+
-				"include `agent`")
+		if step.isAgentCheck() && hasSinglePrimary {
+			c.addRequirement(path, step, "a corosync cluster for the check `agent`. Remove `agent` from `checks`")
+		}
+		if step.isAgentCheck() && step.Endpoint != "" {
+			c.Add(path, "step %q cannot combine `endpoint` with `checks: [agent]`. Remove one of them", step.ID)
 		}
 	case StepVerify:
 		c.checkVerifyStep(path, step, spec)
@@ -221,8 +223,8 @@ func (c checker) checkHookStep(path string, s *StepSpec) {
 	}
 	c.OneOf(path+".action", s.Action, "", HookPrepareTarget)
 	if s.Action == HookPrepareTarget && s.Host == "" {
-		c.addRequirement(path, s, "`host` (the host of the target member), because the step has the "+
-			"action "+HookPrepareTarget)
+		c.addRequirement(path, s, "`host` for the action "+HookPrepareTarget+
+			". Name the host of the target member")
 	}
 }
 

@@ -47,7 +47,7 @@ func ParseComponent(text string, kinds ...Kind) (Component, error) {
 	for i, kind := range kinds {
 		names[i] = string(kind)
 	}
-	return "", fmt.Errorf("%.100q must have the form KIND:NAME, where KIND is one of %s",
+	return "", fmt.Errorf("%.100q must have the form KIND:NAME. KIND is one of %s",
 		text, strings.Join(names, ", "))
 }
 

@@ -112,7 +112,8 @@ func decideState(hosts []host.Host, recent []Report, layout api.StorageLayout) (
 	case splitBrain != nil:
 		return api.StorageSplitBrain, splitBrain.describe()
 	case unexplained != nil && newest == nil:
-		return api.StorageSuspect, "none of the reporting hosts can reach the storage quorum: " + unexplained.describe()
+		return api.StorageSuspect, "none of the reporting hosts can reach the storage quorum. Details: " +
+			unexplained.describe()
 	case unexplained != nil:
 		return api.StorageUnknown, unexplained.Host + " has lost the storage quorum. " +
 			"It is not yet known whether the other hosts still have a quorum"

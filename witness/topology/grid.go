@@ -278,7 +278,8 @@ func (sc *scene) buildSummaryCards() map[string]*card {
 	out := map[string]*card{}
 	for site, n := range sums {
 		out[site] = &card{name: textutil.FormatCount(n.members, "member"), lines: []line{
-			{text: fmt.Sprintf("%s, %d off", textutil.FormatCount(n.primaries, "primary"), n.off)},
+			{text: fmt.Sprintf("%s, %s off",
+				textutil.FormatCount(n.primaries, "primary"), textutil.FormatCount(n.off, "member"))},
 			{text: textutil.FormatCount(n.singleSite, "cluster") + " only at this site"},
 		}}
 	}

@@ -212,6 +212,15 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	}
 }
 
+// rolloverStageTexts explains each stage of a key to an operator.
+var rolloverStageTexts = map[string]string{
+	KeyIncoming: "The key is new, and resolvers must learn it first",
+	KeyReady:    "The parent zone must publish the key's DS record next",
+	KeyActive:   "The key is already active",
+	KeyLeaving:  "The key has been replaced, and will be removed automatically",
+	KeyEnding:   "The parent zone must remove the key's DS record next",
+}
+
 // setStage moves the key to a stage that starts at since and lasts at least to until.
 func (k *ZoneKey) setStage(stage string, since, until entry.Time) {
 	k.Stage = stage
@@ -263,9 +272,9 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	case c.Stage == "" && key.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", key.ID, "zone", key.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the requested step is not the next one in the rollover of DNSSEC "+
-			"key %s of zone %s. The key is in stage %q. Check its progress with `witnessctl dns key list`",
-			key.ID, key.Zone, key.Stage)
+		tx.Err = entry.Errorf(entry.CodeConflict, "this command does not apply to DNSSEC key %s of zone %s "+
+			"now. %s. Check the progress with `witnessctl dns key list`. The key is in stage %q",
+			key.ID, key.Zone, rolloverStageTexts[key.Stage], key.Stage)
 		return
 	}
 	key.setStage(c.Stage, tx.State.Now, 0)

@@ -85,9 +85,14 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 	case c.Stage == "" && from == KeyLeaving:
 		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC is being disabled for zone %s, and the requested step is "+
-			"not the next one. The current stage is %q. Check the progress with `witnessctl dns key list`",
-			c.Zone, from)
+		next := "The next step is to remove the DS record from the parent zone"
+		if from == KeyLeaving {
+			next = "The DS record is already marked as removed. " +
+				"The keys will be deleted automatically when resolver caches have expired"
+		}
+		tx.Err = entry.Errorf(entry.CodeConflict, "this command does not apply to zone %s now. DNSSEC is "+
+			"being disabled. %s. Check the progress with `witnessctl dns key list`. The current stage is %q",
+			c.Zone, next, from)
 	}
 	if tx.Err != nil {
 		return

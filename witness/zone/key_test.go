@@ -93,7 +93,7 @@ func TestZoneKeyRollOver(t *testing.T) {
 	p.Restart()
 	p.expectStages("1 leaving, 2 active")
 	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
-	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2"}, "is not the next one")
+	p.ExpectRejected(zone.AdvanceZoneKey{Zone: "a.test.", ID: "2"}, "The key is already active")
 	p.advanceAndApplyDue(24 * time.Hour)
 	p.expectStages("2 active")
 }
@@ -198,7 +198,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 			t.Errorf("%s: the removal of DNSSEC is not signaled to the parent zone: %+v", keys, s.ZoneKeys())
 		}
 		p.ExpectRejected(ending, "already")
-		p.ExpectRejected(gone, "is not the next one")
+		p.ExpectRejected(gone, "The next step is to remove the DS record")
 		p.ExpectRejected(newKey("9"), "dns key cancel-removal")
 		if due := p.advanceAndApplyDue(100 * day); len(due) > 0 {
 			t.Errorf("%s: the keys advanced to %+v without a check of the parent zone, want no change", keys, due)

@@ -18,10 +18,10 @@ func (s *Zones) AddZoneRemovals(losses *host.LossCollector, current, next []Zone
 		staticLines := countRecordLines(z.Records)
 		losses.Kind = "zone"
 		losses.Name = strings.TrimSuffix(z.Name, ".")
-		losses.CurrentState = "the zone has " + textutil.FormatCount(staticLines, "line") + " of static records"
+		losses.CurrentState = "it has " + textutil.FormatCount(staticLines, "line") + " of static records"
 		hasDynamicRecords := s.DynamicRecordsText(z.Name) != ""
 		if hasDynamicRecords {
-			losses.CurrentState += " plus records from dynamic updates"
+			losses.CurrentState += " plus dynamic records"
 		}
 		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == textutil.FQDN(z.Name) })
 		if signed {

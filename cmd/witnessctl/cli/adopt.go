@@ -316,8 +316,8 @@ func (a *app) newBMCDevice(ctx context.Context, hostName, address string) (host.
 		if err != nil {
 			return host.Device{}, fmt.Errorf("cannot reach the BMC of %s from this machine: %w", hostName, err)
 		}
-		writeLinesf(a.err, "Pinned the TLS certificate of %s (SHA-256 %s). "+
-			"The witnesses will accept only this certificate from the BMC.\n", u.Host, pin)
+		writeLinesf(a.err, "Pinned the TLS certificate of %s. The witnesses will accept only this certificate from "+
+			"the BMC. Its SHA-256 fingerprint is %s.\n", u.Host, pin)
 		device.Settings["cert_sha256"] = pin
 	}
 	return device, nil

@@ -38,10 +38,10 @@ power off the old primary, and need another way to prevent split-brain. The choi
 
 // siteFailoverOutcomes describes the effect of each choice after the script has run on every host.
 var siteFailoverOutcomes = map[adopt.SiteFailover]string{
-	adopt.FailoverSync: "automatic, based on synchronous replication",
-	adopt.FailoverWatchdog: "automatic, based on the watchdog. The script verifies the watchdog on each host when " +
-		"you run it there",
-	adopt.FailoverLeaseExpiry: "automatic, but Quorate ASSUMES that Patroni demotes the old primary when the leader " +
+	adopt.FailoverSync:     "automatic, based on synchronous replication",
+	adopt.FailoverWatchdog: "automatic, based on the watchdog.\nThe watchdog of each host is verified in step 2 below",
+	adopt.FailoverLeaseExpiry: "automatic, but carries a risk.\nQuorate ASSUMES that Patroni demotes the old " +
+		"primary when the leader " +
 		"key expires.\nIf Patroni hangs while PostgreSQL keeps running, a failover can cause split-brain.\nTo avoid " +
 		"that risk, use --site-failover sync or watchdog",
 	adopt.FailoverManual: "manual. An operator must verify that the old primary is off and run `witnessctl fence " +

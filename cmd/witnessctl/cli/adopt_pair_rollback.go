@@ -47,12 +47,15 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 // incompleteRollbackError returns the error for a rollback that failed. It does not wrap cause,
 // because a wrapped API error would replace the exit code.
 func (p *pairAdoption) incompleteRollbackError(cause error) error {
-	nextStep := "After you have fixed this problem, run the same command with --rollback to finish the rollback"
 	if errors.Is(cause, errFailedOver) {
-		nextStep = "To see which server is now the primary, run `witnessctl cluster show " + p.report.Cluster + "`"
+		return fmt.Errorf("cannot undo the adoption of %s: %s.\n"+
+			"To see which server is now the primary, run `witnessctl cluster show %[1]s`.\n"+
+			"The pair may be left without automatic failover",
+			p.report.Cluster, strings.TrimSuffix(cause.Error(), "."))
 	}
 	return fmt.Errorf("cannot undo the adoption of %s. The pair may be left without automatic failover.\nThe "+
-		"rollback stopped: %s.\n%s", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."), nextStep)
+		"rollback stopped: %s.\nAfter you have fixed this problem, run the same command with --rollback to finish "+
+		"the rollback", p.report.Cluster, strings.TrimSuffix(cause.Error(), "."))
 }
 
 // rollBackInterrupted runs `cluster adopt --rollback`. It undoes an interrupted adoption from the

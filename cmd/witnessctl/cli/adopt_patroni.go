@@ -241,7 +241,7 @@ func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, mem
 					"this account, run `witnessctl access enable %[1]s --reason TEXT`",
 					principal, member)
 			}
-			return fmt.Errorf("the account %s already exists, but has no permission to act as member %s of cluster "+
+			return fmt.Errorf("the account %s already exists, but cannot act as member %s of cluster "+
 				"%s. If that member should use this account, run `witnessctl access grant %[1]s cluster:%[3]s "+
 				"--member %[2]s --reason TEXT`",
 				principal, member, cluster)

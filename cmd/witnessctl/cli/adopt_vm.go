@@ -185,7 +185,7 @@ func (a *app) searchPlatforms(
 		if len(response.Errors) > 0 {
 			failures = append(failures, host.ValidationError{
 				Path: fmt.Sprintf("devices[%d].settings", i),
-				Msg: fmt.Sprintf("witness %s cannot search %s: %s",
+				Msg: fmt.Sprintf("witness %s cannot search %s. Details: %s",
 					response.Node, platform.Name, strings.Join(response.Errors, "\n")),
 			})
 		}

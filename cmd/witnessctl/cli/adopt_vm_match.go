@@ -201,7 +201,7 @@ func listVMs(vms ...platformVM) string {
 }
 
 func (m vmMatch) describe() string {
-	return fmt.Sprintf("Host %s is the VM %s, matched by %s.", m.host, m.vm.identify(), m.method)
+	return fmt.Sprintf("Host %s is the VM %s. It was matched by %s.", m.host, m.vm.identify(), m.method)
 }
 
 // newDevice returns the fence device of the VM, which has the settings of the platform and the IDs

@@ -34,7 +34,7 @@ func TestMatchVM(t *testing.T) {
 		vms      []platformVM
 		want     string // want is part of the description of the match, or of the error.
 	}{
-		"address before name": {"", []platformVM{copied, renamed}, "(uuid a1), matched by IP address"},
+		"address before name": {"", []platformVM{copied, renamed}, "(uuid a1). It was matched by IP address"},
 		"name":                {"", []platformVM{newTestVM("DB1", "a1", "on", "fe80::1")}, "matched by name only"},
 		"unknown":             {"", []platformVM{newTestVM("db2", "a1", "on")}, "no VM has the address or the name"},
 		"copy with the name": {
@@ -46,9 +46,9 @@ func TestMatchVM(t *testing.T) {
 		},
 		"other address": {"", []platformVM{newTestVM("db1", "a1", "on", "10.0.9.9")}, "does not have the host's IP"},
 		"stopped":       {"", []platformVM{newTestVM("db1", "a1", "off", address)}, "is not running"},
-		"selected MAC":  {"52-54-00-00-00-B2", []platformVM{renamed, copied}, "(uuid b2), matched by --vm"},
-		"selected ID":   {"b2", []platformVM{renamed, copied}, "(uuid b2), matched by --vm"},
-		"selected name": {"other", []platformVM{renamed, copied}, "(uuid a1), matched by --vm"},
+		"selected MAC":  {"52-54-00-00-00-B2", []platformVM{renamed, copied}, "(uuid b2). It was matched by --vm"},
+		"selected ID":   {"b2", []platformVM{renamed, copied}, "(uuid b2). It was matched by --vm"},
+		"selected name": {"other", []platformVM{renamed, copied}, "(uuid a1). It was matched by --vm"},
 		"selected none": {"c3", []platformVM{renamed}, "no VM matches --vm db1.example=c3"},
 	} {
 		t.Run(name, func(t *testing.T) {

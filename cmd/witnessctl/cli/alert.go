@@ -142,7 +142,8 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		if slices.Contains(body.Cleared, c.Subject) {
 			writeLinesf(w, "[cleared] %s (%s)\n", c.Describe(), c.Kind)
 			fmt.Fprintln(w, "    This condition is no longer detected. "+
-				"The alert is resolved when all of its conditions have stayed cleared for a while.")
+				"The alert is resolved when all of its conditions have stayed cleared for `alerts.resolve_after` "+
+				"(default 1m). A flapping alert takes longer.")
 			continue
 		}
 		writeLinesf(w, "%s (%s)\n", c.Describe(), c.Kind)

@@ -102,7 +102,7 @@ func writeTTLAnalysis(w io.Writer, analysis baseline.TTLAnalysis) {
 	}
 	caveat := ""
 	if analysis.Observed < 14*day {
-		caveat = " (do not shorten the TTL yet: there is less than 14 days of data)"
+		caveat = ". Do not shorten the TTL until there are 14 days of data."
 	}
 	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n",
 		analysis.Cluster, analysis.LongestDelay, caveat)

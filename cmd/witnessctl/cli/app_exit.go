@@ -148,7 +148,8 @@ func (a *app) printAPIError(err error, e *api.Error) {
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
 		fmt.Fprintf(a.err,
-			"  The request may have been accepted before this error occurred. It could still start at any time "+
+			"  Despite this error, the witnesses may have accepted the request earlier. It could still start at any "+
+				"time "+
 				"before %s.\n"+
 				"  To retry without the risk of running the request twice, repeat the command with --key %s\n",
 			formatTime(e.Deadline), escape.Line(e.Key))

@@ -255,9 +255,9 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 				c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
-			failoverRefusal("cannot fail over %s, because no replica would be promoted. A manual failover must pass "+
-				"the same checks as an automatic one. %s",
-				c.Name, strings.TrimSuffix(view.Forecast.Summary, "."))
+			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s. "+
+				"A manual failover must pass the same checks as an automatic one",
+				c.Name, forecastReason(view.Forecast.Summary))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. The cluster "+
 			"has the status `suspect`. Reason: %s. Pass --force to power off %s anyway",
@@ -337,6 +337,13 @@ func (f *failoverRun) fencePrimary(ctx context.Context, view *adminapi.ClusterOv
 	return nil
 }
 
+// forecastReason returns the reason in the summary of a forecast, or the whole summary if it has no
+// separate reason.
+func forecastReason(summary string) string {
+	start := max(0, strings.Index(summary, "Reason: "))
+	return strings.TrimSuffix(summary[start:], ".")
+}
+
 // mayHavePoweredOff reports whether a request has failed although the host may be off.
 func mayHavePoweredOff(body *adminapi.RequestStatusBody) bool {
 	isUnknown := body.Action != nil && body.Action.Outcome == string(cluster.OutcomeUnknown)
@@ -350,7 +357,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is off, the witnesses retry the failover when the lease of %s expires (TTL %s).\n"+
+		fmt.Fprintf(w, "If %s is off, the lease of %s will expire (TTL %s). The witnesses then retry the failover "+
+			"automatically.\n"+
 			"If %[2]s is still running and renews its lease, it remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})

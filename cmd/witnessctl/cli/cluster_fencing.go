@@ -148,7 +148,8 @@ func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	impact := fmt.Sprintf("this test powers off %s, one host at a time. It interrupts writes to cluster %s",
 		strings.Join(report.pendingHosts(), ", "), report.Cluster)
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
+		return fmt.Errorf("confirmation is required. Warning: %s. "+
+			"There is no terminal to ask for confirmation, so add --yes", impact)
 	}
 	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != report.Cluster {
@@ -435,7 +436,7 @@ func (t *fencingTest) awaitWithGrace(
 		}
 		if !isExplained && time.Since(start) >= grace {
 			isExplained = true
-			t.app.printProgress("Waiting for %s: %s.", goal, current)
+			t.app.printProgress("Waiting for %s. Status: %s.", goal, current)
 		} else if isFirst {
 			t.app.printProgress("Waiting for %s.", goal)
 		}

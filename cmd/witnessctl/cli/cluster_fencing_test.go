@@ -67,7 +67,7 @@ func TestFencingTestPrintsALastingRefusalOnce(t *testing.T) {
 		test := &fencingTest{app: &app{err: &out, format: formatTable}, timeout: time.Hour}
 		err := test.awaitWithGrace(t.Context(), "pg2", time.Minute, func() (obstacle, error) { return "it lags", nil })
 		must.Equal(t, err != nil, true)
-		must.Equal(t, out.String(), "Waiting for pg2.\nWaiting for pg2: it lags.\n")
+		must.Equal(t, out.String(), "Waiting for pg2.\nWaiting for pg2. Status: it lags.\n")
 	})
 }
 

@@ -194,10 +194,11 @@ func testResolver(
 	case len(stale) == 0:
 		return resolverReport{Resolver: resolver, HonorsTTL: ok, Result: result}
 	case ok:
-		result = "the resolver honors the TTL, so caching is not the cause. Check whether the resolver or its " +
+		result = "honors the TTL, so caching is not the cause. Check whether the resolver or its " +
 			"upstream server overrides this name with a local record"
 	}
-	return resolverReport{Resolver: resolver, Result: answer.describeStale(stale) + "; " + result, Stale: stale}
+	result = answer.describeStale(stale) + ". The resolver " + result
+	return resolverReport{Resolver: resolver, Result: result, Stale: stale}
 }
 
 // evaluateTTLSamples reports whether a resolver counts down from at most ttl seconds, and fetches
@@ -221,8 +222,7 @@ func evaluateTTLSamples(samples []ttlSample, ttl uint32) (ok bool, result string
 		case fresh:
 			expires = end
 		default:
-			return false, fmt.Sprintf("serves the record after its TTL has expired, instead of fetching it again "+
-				"(reported TTL: %d s)",
+			return false, fmt.Sprintf("serves the record after its TTL has expired (reported TTL: %d s)",
 				s.ttl)
 		}
 	}

@@ -291,7 +291,7 @@ func writeVerification(w io.Writer, r *archive.Report) {
 			r.FirstSeq, r.LastSeq, r.ClusterID, r.Witness)
 	}
 	for _, g := range r.Gaps {
-		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Reason)
+		fmt.Fprintf(w, "events %d to %d are missing. Cause: %s\n", g.From, g.To, g.Reason)
 	}
 	for _, p := range r.Signatures {
 		fmt.Fprintf(w, "witness %s signed the audit log up to event %d (%s, key %s)\n",

@@ -139,12 +139,11 @@ not started. The exit code is 0 only if the request was canceled before it chang
 				short:    "List past power actions with their requester, reason and result",
 				long: `List past power actions with their requester, reason and result.
 
-The outcome "unconfirmed" means that the host may be on or off. JSON and YAML output
-call this outcome "unknown".
+The outcome "unconfirmed" ("unknown" in JSON and YAML) means that the host may be on or off.
 
-If the outcome includes "not carried out", no fence device has executed the power command.
-For example, the devices were unreachable or the request was canceled. JSON and YAML output
-then show "refused" instead.`,
+If the outcome includes "not carried out", no fence device executed the power command.
+For example, the devices were unreachable or the request was canceled. JSON and YAML show
+"refused" for both "not carried out" and "unconfirmed (not carried out)".`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{

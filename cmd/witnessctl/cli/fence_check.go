@@ -117,7 +117,7 @@ func writeFenceTests(w io.Writer, tests []fenceTestResult) {
 	errs, warnings := deviceMessages{}, deviceMessages{}
 	for i := range tests {
 		if tests[i].Error != "" {
-			fmt.Fprintf(w, "! no test result from %s: %s\n", tests[i].Server, tests[i].Error)
+			fmt.Fprintf(w, "! no test result from %s. Error: %s\n", tests[i].Server, tests[i].Error)
 		}
 		for _, d := range tests[i].Test.Devices {
 			errs.add(tests[i].Node, d.Device, d.Errors)

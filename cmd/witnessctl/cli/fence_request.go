@@ -135,7 +135,7 @@ func (a *app) closeRequest(verb string) action {
 // types the name of the host.
 func (a *app) confirmPowerOff(ctx context.Context, hostName string) error {
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("this command cuts the power of %s immediately. "+
+		return fmt.Errorf("confirmation is required, because this command cuts the power of %s immediately. "+
 			"There is no terminal to ask for confirmation, so add --yes", hostName)
 	}
 	body, err := a.fetchFences(ctx, hostName)

@@ -40,7 +40,8 @@ func (a *app) confirmStorageRequest(op, hostName string) error {
 			"unblock it", hostName)
 	}
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
+		return fmt.Errorf("confirmation is required. Warning: %s. "+
+			"There is no terminal to ask for confirmation, so add --yes", impact)
 	}
 	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the host to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != hostName {

@@ -179,7 +179,7 @@ func (a *app) skipDrill(ctx context.Context, args []string) error {
 	}
 	return sendAndPrint(ctx, a, postCall(apiPath("drills", args[0], "skip"), request),
 		func(w io.Writer, done *api.CommitResponse) {
-			fmt.Fprintf(w, "Skipped the run of drill %s that was scheduled for %s (Raft log entry %d).\n",
+			fmt.Fprintf(w, "Skipped the run of drill %s scheduled for %s (Raft log entry %d).\n",
 				args[0], formatTime(request.ScheduledAt), done.ID)
 		})
 }
@@ -256,7 +256,7 @@ func writeDrillHistory(w io.Writer, body *api.DrillHistoryBody, limit int) {
 	t.write(w)
 	for _, text := range body.NotTested {
 		component, kinds, _ := strings.Cut(text, ": ")
-		fmt.Fprintf(w, "In %d, %s has not passed these kinds of drill: %s\n", body.Year, component, kinds)
+		fmt.Fprintf(w, "In %d, %s has not passed these kinds of drill:\n  %s\n", body.Year, component, kinds)
 	}
 }
 

@@ -82,7 +82,8 @@ if one of its clusters fails over during the pause.`,
 				changes: reasonRequired,
 				flags:   a.resumeExecution,
 				short:   "Resume a paused recovery plan or drill",
-				long:    executionHelp + "\n\n" + powerExitHelp,
+				long: "Continues a paused recovery plan or drill with its remaining steps.\n" +
+					"Exit code 5 applies only if a step powers off a host.\n\n" + powerExitHelp,
 				example: "  witnessctl execution resume 412 --reason 'dashboards look normal'",
 			},
 			{
@@ -189,11 +190,15 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	writeUnmetRules(w, e)
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measurement; m != nil && len(m.Phases) > 0 {
-			writeLinesf(w, "Timeline of cluster %s, measured by step %q. Times are in seconds, counted from the last "+
-				"write before the outage:\n",
+			writeLinesf(w, "Timeline of cluster %s, measured by step %q. Time 0 is the last successful write before "+
+				"the outage:\n",
 				s.Cluster, s.ID)
 			for _, p := range m.Phases {
-				fmt.Fprintf(w, "  %+7.2f s  %s\n", p.At.Std().Seconds(), p.Name)
+				name := p.Name
+				if name == "decided" {
+					name = "decided to change the primary"
+				}
+				fmt.Fprintf(w, "  %+7.2f s  %s\n", p.At.Std().Seconds(), name)
 			}
 		}
 	}

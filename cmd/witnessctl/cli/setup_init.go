@@ -324,7 +324,7 @@ func clientFiles(dir, name string) pki.Files {
 
 // writeNextSteps prints the fingerprint of the CA and what the operator must do next.
 func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
-	fmt.Fprintf(w, "The CA of witness cluster %s has the SHA-256 fingerprint %s\n",
+	fmt.Fprintf(w, "The CA of witness cluster %s has this SHA-256 fingerprint:\n  %s\n",
 		report.Cluster, report.CAFingerprint)
 	if len(o.witnesses) == 0 {
 		first := report.Witnesses[0]

@@ -81,7 +81,8 @@ func (a *app) runJoin(c *cobra.Command) action {
 		report.Client = path
 		if err != nil {
 			a.printProgress(
-				"warning: the witness is set up, but witnessctl could not be configured on this machine: %v", err,
+				"warning: the witness is set up, but witnessctl could not be configured on this machine. Cause: %v",
+				err,
 			)
 		}
 		if w.useSystemd {

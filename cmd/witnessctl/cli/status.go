@@ -55,8 +55,7 @@ whenever a witness responds.`,
 func (a *app) showStatus(c *cobra.Command) action {
 	var useExitCode, strict bool
 	c.Flags().BoolVar(&strict, "strict", false,
-		"report the health status in the exit code. Unlike --exit-code, exit with 15 instead of 0 for the statuses "+
-			"'partial' and 'unfenced'")
+		"report the health status in the exit code. The code is 0 only if the status is 'protected'")
 	c.Flags().BoolVar(&useExitCode, "exit-code", false, "report the health status in the exit code")
 	isWatching := c.Flags().BoolP("watch", "w", false, "show a live overview")
 	watch := a.watchStatus(c)
@@ -235,7 +234,7 @@ func writeCondition(w io.Writer, condition *api.Condition) {
 	if !condition.Since.IsZero() && condition.Severity != alert.Info {
 		note := "if ignored: " + condition.IfIgnored
 		if condition.SuppressedBy != "" {
-			note = "notifications are suppressed: " + condition.SuppressedBy
+			note = "notifications are suppressed. Reason: " + condition.SuppressedBy
 		}
 		fmt.Fprintf(w, "    (%s since %s; %s)\n", condition.Severity, formatTime(condition.Since), note)
 	}
@@ -288,7 +287,7 @@ func (a *app) explainTerm(_ context.Context, args []string) error {
 	}
 	return a.print(found, func(w io.Writer) {
 		for _, c := range found {
-			fmt.Fprintf(w, "health status %q, cause %q: %s\n", c.Status, c.ID, c.Description)
+			fmt.Fprintf(w, "health status %q, cause %q:\n  %s\n", c.Status, c.ID, c.Description)
 			if c.NextStep != "" {
 				fmt.Fprintf(w, "    %s\n", c.NextStep)
 			}

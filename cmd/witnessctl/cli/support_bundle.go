@@ -153,10 +153,11 @@ func (a *app) collectFromWitnesses(ctx context.Context, b *supportBundle, cluste
 				servers = append(servers, w.API)
 				nameByServer[w.API] = w.Name
 			} else if isNew && w.API == "" {
-				b.Missing["witness "+w.Name] = "this witness's API address is unknown. Add the address to --server"
+				b.Missing["witness "+w.Name] = "the API address of " + w.Name + " is unknown. Add the address to " +
+					"--server"
 			} else if isNew {
-				b.Missing["witness "+w.Name] = "witnessctl does not switch between http and https automatically. To " +
-					"include this witness, add its URL to --server"
+				b.Missing["witness "+w.Name] = w.Name + " uses a different URL scheme (http or https) than " +
+					"--server. To include the witness, add its URL to --server"
 			}
 		}
 	}

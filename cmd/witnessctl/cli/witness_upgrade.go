@@ -212,7 +212,8 @@ func (u *rollingUpgrade) retryTransient(ctx context.Context, step func() error) 
 		}
 		if lastPrinted != err.Error() {
 			lastPrinted = err.Error()
-			fmt.Fprintf(u.err, "The upgrade is blocked and will be retried automatically: %s\n", lastPrinted)
+			fmt.Fprintf(u.err, "The upgrade is blocked by this problem, and will be retried automatically:\n  %s\n",
+				lastPrinted)
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
 			return ctx.Err()
@@ -256,7 +257,7 @@ func (u *rollingUpgrade) selectNextWitness(
 		}
 	}
 	if candidate != nil && len(status.Witnesses) > 1 && status.WitnessHealth.Status != health.Protected {
-		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s",
+		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy. Reason: %s",
 			candidate.Name, status.WitnessHealth.Reason)
 	}
 	return candidate, nil
@@ -283,7 +284,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 			isHarmless:  true,
 		}, nil)
 		if err != nil {
-			return nil, fmt.Errorf("cannot upload the update to witness %s: %w", target.Name, withoutServerAdvice(err))
+			return nil, fmt.Errorf("cannot upload the update to witness %s. Error: %w",
+				target.Name, withoutServerAdvice(err))
 		}
 	}
 	// The upload can take minutes on a slow link, and another witness may have failed in that time.

@@ -105,7 +105,8 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry to skip, from the crash message")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
 		"skip the entry without the agreement of these permanently lost witnesses. This is safe only if they always "+
-			"ran the same Quorate version as the other witnesses. Another version may have applied the entry")
+			"ran the same Quorate version as the other witnesses. A different version may have applied the entry "+
+			"without crashing, and skipping the entry would then lose that change")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command. This is possible only until the witnesses have agreed to skip the entry")
 	force := c.Flags().Bool("force", false,
@@ -126,9 +127,9 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 		}
 		if !crashed && !*force {
 			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If entry "+
-				"%d crashes other witnesses, add --force, because every witness must agree to skip the entry. This "+
-				"witness then stops voting and serving clients until the entry is skipped, which requires running "+
-				"skip-entry on every witness", cfg.Name, request.Index)
+				"%d crashes other witnesses, repeat this command with --force. Then run skip-entry on every other "+
+				"witness. With --force, %[1]s stops voting and serving clients until the entry is skipped",
+				cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
 			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Name, request.Index)

@@ -43,7 +43,7 @@ func (d *Device) FindVMs(ctx context.Context, query fencing.VMQuery) ([]fencing.
 		}
 		input.NextToken = page.NextToken
 	}
-	return nil, fmt.Errorf("the search is incomplete, because EC2 returned more than %d pages of instances. "+
+	return nil, fmt.Errorf("the search is incomplete. EC2 returned more than %d pages of instances. "+
 		"Set `instance_id` manually", maxSearchPages)
 }
 

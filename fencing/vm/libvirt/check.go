@@ -59,7 +59,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			readiness.AddError(fmt.Errorf("the VM cannot be fenced because of an error on %w", err))
 		} else if err != nil {
 			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
-				"Remove a hypervisor from `url` only if the VM cannot run there. Fix this error on %w", err))
+				"Every hypervisor that can run the VM must stay in `url`. The check failed on %w", err))
 		}
 	}
 	if readiness.Ready() {

@@ -83,7 +83,7 @@ func (h *hypervisor) call(ctx context.Context, calls func() error) error {
 	}
 	switch {
 	case wasInterrupted && isBroken:
-		return fmt.Errorf("libvirt did not respond in time: %w", context.Cause(ctx))
+		return fmt.Errorf("stopped waiting for libvirt: %w", context.Cause(ctx))
 	case hasCode(err, golibvirt.ErrOperationDenied):
 		return newPermanentError("the libvirt connection is read-only, so it cannot power the VM off or on. "+
 			"Use libvirt's read-write socket.\n%w", err)

@@ -112,7 +112,7 @@ func (h *hypervisor) wrapError(err error) error {
 // withCallTimeout returns a context that ends after the setting call_timeout.
 func (d *Device) withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, d.config.CallTimeout,
-		fmt.Errorf("the libvirt call exceeded `call_timeout` (%v)", d.config.CallTimeout))
+		fmt.Errorf("`call_timeout` of %v exceeded", d.config.CallTimeout))
 }
 
 // explainTimeout adds the next step to the error of a query that has run out of time. It returns

@@ -95,7 +95,7 @@ func (h *hypervisor) sendCommand(ctx context.Context, calls func() error) error 
 	if err == nil || isResponse(err) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", fencing.ErrNoResponse, err)
+	return fmt.Errorf("%w to the power command. Details: %w", fencing.ErrNoResponse, err)
 }
 
 // On implements [fencing.Device]. It boots the VM on one hypervisor, and never resumes saved memory.

@@ -211,7 +211,7 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 	}
 	reading.Raw = strings.Join(descriptions, ", ")
 	if len(stalledOn) > 0 { // This comes first, because the evidence shortens the text.
-		reading.Raw = "QEMU may have survived SIGKILL on " + strings.Join(stalledOn, ", ") + ". " + reading.Raw
+		reading.Raw = "QEMU may still run after a stop on " + strings.Join(stalledOn, ", ") + ". " + reading.Raw
 	}
 
 	// A VM that is active on one hypervisor gets its command even if another one is unreachable.

@@ -152,13 +152,14 @@ func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) 
 		}
 	}
 	for _, job := range jobs {
-		condition := ""
+		verdict, locked := "cannot be fenced", "the VM"
 		if isUncertain(job) {
-			condition = fmt.Sprintf("if the VM is in the pool %q, ", job.Pool)
+			verdict = "may be impossible to fence"
+			locked = fmt.Sprintf("every VM in the pool %q. Quorate cannot see whether this VM is in the pool", job.Pool)
 		}
-		ready.AddWarning("%sVM %d cannot be fenced during its scheduled backups. The backup job %s (schedule %q) "+
-			"locks the VM. Exclude the VM from the job, and back up only the database instead of the whole VM",
-			condition, guest.VMID, job.ID, job.Schedule)
+		ready.AddWarning("VM %d %s during scheduled backups. The backup job %s (schedule %q) "+
+			"locks %s. Exclude the VM from the job, and back up only the database instead of the whole VM",
+			guest.VMID, verdict, job.ID, job.Schedule, locked)
 	}
 	return nil
 }

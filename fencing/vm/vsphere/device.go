@@ -106,8 +106,8 @@ func (d *Device) On(ctx context.Context) error {
 	if err := d.switchPower(ctx, current.ref, poweredOff); err != nil && !errors.Is(err, fencing.ErrAlreadyInState) {
 		return err
 	}
-	return errors.New("the VM was suspended, so Quorate first discarded its saved memory. The VM still needs to be " +
-		"powered on")
+	return errors.New("the VM is not powered on yet. It was suspended, and Quorate has only discarded its saved " +
+		"memory so far. Power the VM on again")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.
@@ -160,7 +160,8 @@ func (d *Device) awaitTask(ctx context.Context, ref reference) error {
 		})
 		if err != nil {
 			// The error is not wrapped. ErrPermanent would claim that the command was not executed.
-			return fmt.Errorf("%w. vSphere accepted the power command as %s, but its result is unknown: %v",
+			return fmt.Errorf("%w after it accepted the power command. The result of vSphere task %s is unknown. "+
+				"Details: %v",
 				fencing.ErrNoResponse, ref.Value, err)
 		}
 		switch property[types.TaskInfoState](task, "info.state") {

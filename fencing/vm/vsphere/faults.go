@@ -65,7 +65,7 @@ func explainError(err error) error {
 		return fmt.Errorf("%w: vSphere refused the login. Check `user` and `password`, and that the account is "+
 			"not locked or expired", fencing.ErrPermanent)
 	case *types.NoPermission:
-		return fmt.Errorf("%w: vSphere refused the request, because the account lacks the privilege %s. "+
+		return fmt.Errorf("%w: vSphere refused the request. The account lacks the privilege %s. "+
 			"Give the account a role with that privilege", fencing.ErrPermanent, describePrivilege(fault))
 	case *types.RestrictedVersion:
 		return fmt.Errorf("%w: %w", fencing.ErrPermanent, errFreeLicense)

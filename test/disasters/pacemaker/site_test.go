@@ -207,7 +207,7 @@ func TestSiteFailureWithoutSBDWaitsForOperator(t *testing.T) {
 	d := deployCluster(t, false)
 	d.awaitSiteForecast(t, forecast.Manual)
 	// The first report comes with the first monitor operation of fence_witness.
-	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "(SBD) does not work on n1: sbd is not running",
+	d.witnesses.WaitCtlOutput(t, lab.DefaultTimeout, "(SBD) does not work on n1. Reason: sbd is not running",
 		"fence", "status", "-o", "json")
 	d.wan.FailSite(t, "site1")
 	status := d.awaitStatus(t, "witnessctl fence confirm-off n1")

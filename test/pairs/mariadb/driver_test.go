@@ -158,7 +158,7 @@ func TestEmptyReplicaIsNotUpToDate(t *testing.T) {
 	}
 	h := a.mustPromote(1)
 	_, err := b.Follow(t.Context(), h)
-	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "This member has no GTID", "rebuild it"))
+	must.NoError(t, lab.CheckContains(fmt.Sprint(err), "this member has no GTID", "rebuild it"))
 	b.mustRun(b.Stop)
 	b.service.Rebuild(t, b.Member, a.Member)
 	b.mustRun(b.Start)

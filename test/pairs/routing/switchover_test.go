@@ -140,11 +140,11 @@ func (r *fixture) checkDNSTest(t *testing.T, routes []route) {
 			says: []string{
 				"10.0.9.1: honors",
 				"local lookup: returns " + ipB,
-				"no connection to a replica or former primary stayed open during the test (checked: [" + ipA + ":5433]",
+				"no connection to a replica or former primary stayed open during the test. Checked: [" + ipA + ":5433]",
 			},
 		},
 		{on: "floor", args: "app." + zone + " --local --resolver 10.0.9.3,10.0.9.5", code: 1, says: []string{
-			"10.0.9.3: returns the stale address " + ipA + " instead of " + ipB + "; raises the TTL",
+			"10.0.9.3: returns the stale address " + ipA + " instead of " + ipB + ". The resolver raises the TTL",
 			"local lookup: returns the stale address",
 		}},
 		{

@@ -249,7 +249,7 @@ func TestLostWritesAreReported(t *testing.T) {
 		// This is the size of the lost SET in the replication stream.
 		"running":     {"", "exactly 31 bytes"},
 		"snapshot":    {"", "at least 31 bytes"},
-		"append-only": {"appendonly yes\nappendfsync always", "replica has restarted"},
+		"append-only": {"appendonly yes\nappendfsync always", "has restarted"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := startReplicatedPair(t, "repl-ping-replica-period 3600\n"+c.settings)

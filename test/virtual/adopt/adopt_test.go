@@ -191,7 +191,8 @@ func TestAdoptVMs(t *testing.T) {
 		must.Equal(t, f.readConfig(t).Version, initialVersion, "as the version of the configuration")
 	})
 	t.Run("Patroni", func(t *testing.T) {
-		f.expectCtl(t, true, f.complete.file, adopt+selectPg2, "vmid 101), matched by IP address", "is configured")
+		f.expectCtl(t, true, f.complete.file, adopt+selectPg2, "vmid 101). It was matched by IP address",
+			"is configured")
 		f.expectVMs(t, map[string]int{"pg1": 101, "pg2": 102})
 		f.expectCtl(t, true, f.complete.file, adopt, "pg2 keeps the fence devices")
 		f.expectVMs(t, map[string]int{"pg1": 101, "pg2": 102})

@@ -90,7 +90,7 @@ func TestAdoptRedisPairOnVMs(t *testing.T) {
 	f.expectCtl(t, true, f.complete.file, adopt+" --dry-run -o json", "vm-db1", uuidOf(105))
 	must.Equal(t, f.readConfig(t).Version, initialVersion, "as the version of the configuration")
 
-	f.expectCtl(t, true, f.complete.file, adopt, "vmid 105), matched by IP address",
+	f.expectCtl(t, true, f.complete.file, adopt, "vmid 105). It was matched by IP address",
 		"the VM of db2 was matched by its name only", "Adopted cache. db1 is the primary")
 	f.expectVMs(t, map[string]int{"db1": 105, "db2": 106})
 	f.complete.expectNoCommand(t)

@@ -227,8 +227,26 @@ func (g *Authenticator) RecordRejectedConn(port, reason, from string) {
 	g.activity.addDenial(access.DenialRecord{
 		Kind:   access.DenialLogin,
 		Rule:   port + "." + strings.ReplaceAll(reason, " ", "-"),
-		Reason: port + ": " + reason,
+		Reason: describeRejectedConn(port, reason),
 	}, stripPort(from))
+}
+
+// describeRejectedConn puts the metric labels of a rejected connection into words.
+func describeRejectedConn(port, reason string) string {
+	switch port {
+	case "join":
+		return "a request to join the witness cluster was refused by rule " + reason
+	case "peer":
+		port = "witness-to-witness"
+	case "http":
+		port = "HTTP API"
+	case "sentinel":
+		port = "Redis Sentinel"
+	}
+	if reason == "rejected by peer" {
+		reason = "the client aborted the TLS handshake, and may not trust the witness's certificate"
+	}
+	return fmt.Sprintf("a connection to the %s port failed (%s)", port, reason)
 }
 
 // DenialRecorder returns a function that counts the requests that a port denies. Its argument

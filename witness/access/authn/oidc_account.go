@@ -174,7 +174,8 @@ func newUnknownAccountError(account oidcAccount, s *witness.State) error {
 	text := fmt.Sprintf("%s is not the login of any Quorate user, and none of the account's SSO groups has a "+
 		"role", account)
 	if s.PrincipalByLogin(account.Name) != nil {
-		text = fmt.Sprintf("Quorate has linked the login %s to an SSO account that is not yours", account)
+		text = fmt.Sprintf("the login %s is already linked to a different SSO account. Your account may have "+
+			"been recreated, or someone else may have had this login before you", account)
 	}
 	return errors.New(
 		text + ". To grant access, an admin can add your SSO account " +

@@ -75,7 +75,7 @@ func (g *Authenticator) StartOIDCSignIn(h http.Header, r *http.Request) (locatio
 	}
 	if err != nil {
 		return "", g.rejectUnauthenticated("access.provider-down", stripPort(r.RemoteAddr), "",
-			"cannot start the sign-in at the identity provider: %s", err)
+			"cannot start the sign-in at the identity provider. Reason: %s", err)
 	}
 	secret := rand.Text() + rand.Text()
 	fragment := webUILocation(r.URL.Query().Get("to"))[1:]

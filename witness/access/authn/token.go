@@ -60,7 +60,7 @@ func (g *Authenticator) authenticateWithProvider(
 			return access.Caller{}, session{}, g.rejectAsStale(from, "identity provider token", err.Error())
 		}
 		return access.Caller{}, session{}, g.rejectUnauthenticated("access.provider", from, "",
-			"the identity provider token was rejected: %s", err)
+			"the identity provider token was rejected. Reason: %s", err)
 	}
 	caller.ExpiresAt = expiresAt.UnixMilli()
 	g.throttle.recordSuccess(from, throttleKey)

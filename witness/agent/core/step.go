@@ -93,7 +93,7 @@ func (c *Core) HandleArmResult(now time.Duration, request *ArmRequest, err error
 		return
 	}
 	if err != nil { // The arming flag stays set, so that the request is not repeated in this term.
-		c.failTerm(now, "self-fencing could not be armed: "+err.Error())
+		c.failTerm(now, "self-fencing could not be armed. Cause: "+err.Error())
 		// A lapsed term is not extended by later responses.
 		t.lapsed = true
 		return

@@ -93,8 +93,8 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
 				"The handler timed out waiting for witness-agent to write its approval to %[1]s. If I/O stays "+
-				"frozen, check that PARTS includes drbd in the agent's storage configuration, such as nfs.conf "+
-				"(see docs/guides/storage.md)", markerPath, h.Resource)
+				"frozen, check that the `PARTS=` line includes drbd in the agent's storage configuration, such as "+
+				"nfs.conf or iscsi.conf (see docs/guides/storage.md)", markerPath, h.Resource)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, st
 	switch {
 	case err != nil:
 		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. The witnesses "+
-			"could not be asked whether another member is writing: %v", h.Resource, leaseErr, err)
+			"could not be asked whether the local data is outdated. Cause: %v", h.Resource, leaseErr, err)
 	case other != "":
 		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. The member %s holds "+
 			"the lease and is writing without replicating to this host. Reconnect the DRBD resource", h.Resource, other)

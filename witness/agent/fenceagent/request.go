@@ -50,7 +50,8 @@ func (a *agent) attemptPowerAction(ctx context.Context, hosts *hostList, host *a
 	if a.action == "reboot" {
 		// The power-off has fenced the node, so Pacemaker can continue even if the power-on fails.
 		if err := a.submitAndWait(ctx, hosts, host, "on", incident); err != nil {
-			fmt.Fprintf(a.errOut, "fence_witness: %s is confirmed off, but may not have been powered on again: %v\n",
+			fmt.Fprintf(a.errOut, "fence_witness: %s is confirmed off, but the reboot may not have powered it on "+
+				"again. Cause: %v\n",
 				host.Name, err)
 		}
 	}

@@ -206,8 +206,8 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 					"the node could boot and start its resources again. Choose another policy",
 			)
 		case p.Name == "maintenance-mode" && enabled:
-			return errors.New("maintenance-mode is on. Quorate cannot rely on SBD in this mode, because the " +
-				"resources would keep running without a watchdog if Pacemaker and SBD were stopped")
+			return errors.New("maintenance-mode is on in Pacemaker. In this mode, an operator can stop Pacemaker " +
+				"and SBD while the resources keep running without a watchdog")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
 			return errors.New(p.Name + " is off, so Pacemaker does not wait for fencing")
 		}

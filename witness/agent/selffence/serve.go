@@ -241,9 +241,12 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		w.terms[request.Lease] = term
 	}
 	switch {
-	case request.Term != term.Term:
-		w.sendReply(request.ID, "this promotion overlaps with another one. Either the service is still being stopped "+
-			"after an earlier promotion, or a newer promotion has started")
+	case request.Term < term.Term:
+		w.sendReply(request.ID, "the request is outdated, because the member has since acquired the lease again")
+		return
+	case request.Term > term.Term:
+		w.sendReply(request.ID, "self-fencing was triggered when this member was last the primary, and is still "+
+			"stopping the service")
 		return
 	case request.Disarm:
 		term.ended = true
@@ -257,7 +260,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		// even if the term has ended.
 		term.group = 0
 	case term.ended || term.mayWrite && now >= term.Deadline:
-		w.sendReply(request.ID, "the lease was not renewed in time, or the member has already started to step down")
+		w.sendReply(request.ID, "the request came too late. The lease was not renewed in time, or the member has "+
+			"already started to step down")
 		return
 	case request.Group != nil:
 		term.group = *request.Group

@@ -46,7 +46,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	rec, err := w.journal.readRecord(task.Key)
 	switch {
 	case err != nil:
-		return w.failedOutcome("task %s was not run, because the agent cannot read its task journal: %v", name, err)
+		return w.failedOutcome("task %s was not run, because the agent cannot read its task journal. "+
+			"Cause: %v", name, err)
 	case rec != nil && rec.Outcome != nil:
 		return *rec.Outcome
 	case rec != nil:
@@ -63,7 +64,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	}
 	rec = &record{Key: task.Key, Job: name, Started: time.Now()}
 	if err := w.journal.writeRecord(rec); err != nil {
-		return w.failedOutcome("task %s was not run, because the agent cannot write its task journal: %v", name, err)
+		return w.failedOutcome("task %s was not run, because the agent cannot write its task journal. "+
+			"Cause: %v", name, err)
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", task.Execution, "step", task.Step.ID)
 	outcome, err := stepJob.run(hook.WithScope(ctx, w.buildHookScope(task)), task)
@@ -80,7 +82,7 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 		outcome.Text = w.failedOutcome("task %s timed out and was killed after %s. Check what the task has already "+
 			"changed, and increase the step's timeout", name, textutil.FormatAge(time.Since(rec.Started))).Text
 	case errors.Is(context.Cause(ctx), errStepEnded):
-		outcome.Text = w.failedOutcome("task %s was killed, because its recovery plan step was canceled or has "+
+		outcome.Text = w.failedOutcome("task %s was killed, because its plan step was canceled or has "+
 			"already ended", name).Text
 	default:
 		outcome.Text = w.interruptedOutcome(name).Text

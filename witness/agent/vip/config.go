@@ -112,7 +112,7 @@ func (c *Config) checkAddresses(seen map[netip.Addr]bool) (problems []string) {
 		ip, err := netip.ParseAddr(text)
 		switch {
 		case strings.Contains(text, "/"):
-			problems = append(problems, fmt.Sprintf("addresses: %q must not have a prefix length. Remove it", text))
+			problems = append(problems, fmt.Sprintf("addresses: %q must not have a prefix length", text))
 		case err != nil || ip.Zone() != "" || ip.Is4In6():
 			problems = append(problems, fmt.Sprintf("addresses: %q is not an IPv4 or IPv6 address", text))
 		case !ip.IsGlobalUnicast():

@@ -65,7 +65,7 @@ type TTLCandidate struct {
 type TTLAnalysis struct {
 	Cluster      string         `json:"cluster"`
 	Observed     float64        `json:"observed" doc:"total time for which lease renewals were monitored during the last 90 days, in seconds"`
-	LongestDelay float64        `json:"latest" doc:"number of seconds by which the most delayed lease renewal was late, during the monitored time"`
+	LongestDelay float64        `json:"latest" doc:"longest delay of a lease renewal observed in the last 90 days, in seconds"`
 	Candidates   []TTLCandidate `json:"candidates" doc:"evaluated TTL values, shortest first"`
 }
 

@@ -310,7 +310,7 @@ func newDatabaseProbe[D database](
 		r.Text = "a test value was written and read back through " + through
 		r.Refused = postgres.IsSetupError(err) || errors.Is(err, synthetic.ErrSetup)
 		if err != nil {
-			return fmt.Errorf("cannot write and read a test value through %s: %w", through, err)
+			return fmt.Errorf("cannot write and read a test value through %s. Error: %w", through, err)
 		}
 		return nil
 	}

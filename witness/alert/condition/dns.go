@@ -28,8 +28,8 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
 				c := alert.NewCondition(alert.PoolOverride, p.Name,
-					"pool %s has a manual override with no expiry. As a result, %s. "+
-						"The override was set by %s, who gave the reason %q",
+					"pool %s has a manual override with no expiry. While it is set, %s. The override was set by %s, "+
+						"who gave the reason %q",
 					p.Name, describeOverride(f), f.By, f.Reason)
 				add(withSteps(c, api.Remedy{
 					Text:    "remove the override when it is no longer needed:",

@@ -54,8 +54,8 @@ func openAlertmanagers(o *receiverBuilder) (out []target) {
 	}
 	urls := splitList(addresses)
 	if len(urls) == 0 || len(urls) > maxInstances {
-		o.Add("url: must list 1 to %d URLs, one for each Alertmanager instance, separated by commas. Example: "+
-			"http://am1:9093, http://am2:9093",
+		o.Add("url: must list 1 to %d URLs, separated by commas. Give one URL for each Alertmanager instance. "+
+			"Example: http://am1:9093, http://am2:9093",
 			maxInstances)
 	}
 	for _, text := range urls {

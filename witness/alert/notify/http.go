@@ -112,7 +112,7 @@ func openPagerDuty(o *receiverBuilder) []target {
 	p, address := &pagerDuty{}, "https://events.pagerduty.com/v2/enqueue"
 	o.parseSettings(options.Fields{"url": &address, "token": &p.routingKey})
 	if len(p.routingKey) != 32 && !entry.IsSealed(p.routingKey) {
-		o.Add("token: the token must be the 32-character integration key for the PagerDuty Events API v2")
+		o.Add("token: the token must have 32 characters. Use the integration key for the PagerDuty Events API v2")
 	}
 	p.httpTarget = o.newHTTPTarget(o.parseURL("url", address), func(m *message) (out []webhook.Request) {
 		// A new stage in the last slot reuses the key of the stage that it replaced. That key must
@@ -192,8 +192,8 @@ func openChat(format func(*message) jsonObject) func(*receiverBuilder) []target 
 	return func(o *receiverBuilder) []target {
 		var address string
 		o.parseSettings(options.Fields{"secret": &address, "url": func(string) error {
-			return errors.New("put the webhook URL in the `secret` setting instead, because that setting is stored " +
-				"encrypted. The URL must stay secret, because anyone who knows it can post messages")
+			return errors.New("put the webhook URL in the `secret` setting instead. That setting is stored " +
+				"encrypted. Anyone who knows the URL can post messages")
 		}})
 		u := o.parseURL("secret", address)
 		return []target{

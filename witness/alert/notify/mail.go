@@ -47,8 +47,8 @@ func openMail(o *receiverBuilder) []target {
 	})
 	var err error
 	if s.server, err = url.Parse(address); err != nil || !isMailServer(s.server) {
-		o.Add("url: the URL must be smtp://HOST:PORT (STARTTLS) or smtps://HOST:PORT (implicit TLS). It must not " +
-			"contain credentials")
+		o.Add("url: the URL is invalid. Use smtp://HOST:PORT (STARTTLS) or smtps://HOST:PORT (implicit TLS). The URL " +
+			"must not contain credentials")
 	}
 	if s.from, err = mail.ParseAddress(from); err != nil {
 		o.Add("from: the sender must be an email address. Examples are quorate@example.org and Quorate " +
@@ -64,7 +64,7 @@ func openMail(o *receiverBuilder) []target {
 		o.Add("set both `user` and `password`, or neither")
 	}
 	if s.cleartext && (o.client.User != "" || strings.HasPrefix(address, "smtps:")) {
-		o.Add("plaintext: this setting turns TLS off, so it cannot be combined with smtps:// or with a password")
+		o.Add("plaintext: this setting turns TLS off. It cannot be combined with smtps:// or with a password")
 	}
 	return []target{s}
 }

@@ -47,8 +47,8 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file was edited or is damaged. This line gives an invalid range of missing "+
-				"events (%d to %d). The next expected event is %d",
+			return nil, fmt.Errorf("the file was edited or is damaged. This line says that events %d to %d were not "+
+				"archived. A valid gap would run forward from the next event, which is %d",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

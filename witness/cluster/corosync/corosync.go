@@ -207,8 +207,7 @@ func (Kind) RemainingPrimaryTime(_ *cluster.Registry, c *cluster.Cluster, member
 // never expire: a failover needs an operator's confirmation. It returns "" for other clusters.
 func (k Kind) UntestedDeviceEffect(c *cluster.Cluster) string {
 	if k.UsesFenceDevices(c.Spec) && ackWithoutExpiry(c.Spec, QuorumOf(c).Algorithm) {
-		return "the quorum device could not vote for the surviving nodes until an operator confirms that the " +
-			"failed node is off"
+		return "a future failover would wait until an operator confirms that the failed node is off"
 	}
 	return ""
 }

@@ -174,16 +174,15 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 				"%s may still be using the vote. The nodes do not agree on the cluster membership yet", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s has lost its connection to the witnesses, and may still be using the vote. "+
+			why = fmt.Sprintf("%[1]s is disconnected from the witnesses, and may still be using an earlier vote. "+
 				"No partition gets the vote until %[1]s reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected, but keeps the quorum device's vote until it is confirmed off. "+
-				"With the algorithm `%s` and corosync's `wait_for_all`, the vote never expires. "+
-				"To power off the node's host, run `witnessctl fence off %s`. "+
-				"Quorate assumes that `wait_for_all` is on. If corosync.conf has `wait_for_all: 0`, "+
-				"set `wait_for_all: no` in Quorate instead",
+				"With the algorithm `%s` and corosync's `wait_for_all`, the vote never expires. To power off the "+
+				"node's host, run `witnessctl fence off %s`. Quorate assumes that `wait_for_all` is on. "+
+				"Set `wait_for_all: no` in Quorate only if corosync.conf has `wait_for_all: 0`",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected from the witnesses "+
@@ -264,10 +263,9 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
-		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. "+
-			"Node %[1]s is disconnected from the witnesses, but may still count the quorum device's last vote. "+
-			"Once the host is off, the vote goes to "+
-			"%[3]s",
+		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. Node %[1]s is "+
+			"disconnected from the witnesses, but may still have quorum, because it keeps the quorum device's vote. "+
+			"Once the host is off, the vote goes to %[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)
@@ -386,7 +384,7 @@ func (k Kind) CheckFence(
 func (Kind) CheckFenceNeeded(c *cluster.Cluster, host string) error {
 	switch {
 	case fencingPolicy(c.Spec) != cluster.FencingProactive:
-		return fmt.Errorf("the witnesses power off %s only on request, because cluster %s has `fencing: %s`",
+		return fmt.Errorf("the witnesses power off %s only on request. Cluster %s has `fencing: %s`",
 			host, c.Name, fencingPolicy(c.Spec))
 	case !slices.ContainsFunc(nodesToFence(c), func(n *QuorumNode) bool { return NodeHost(c.Spec, n.ID) == host }):
 		return fmt.Errorf("%s does not need to be fenced. In cluster %s, the witnesses automatically fence only "+
@@ -456,5 +454,6 @@ func (Kind) HasVote(s *cluster.Registry, c *cluster.Cluster, host string) (bool,
 	case c.Primary == "":
 		return false, "no partition has the quorum device's vote"
 	}
-	return false, fmt.Sprintf("the quorum device votes for %s, and not for a node on that host", c.Primary)
+	return false, fmt.Sprintf("the quorum device votes only for %s. No node on host %s has the vote",
+		c.Primary, host)
 }

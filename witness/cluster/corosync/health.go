@@ -52,28 +52,28 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
-			"no node of cluster %[2]s would be able to take over. The qdevice heuristics fail on %[3]s. "+
-				"Current state: the quorum device votes for %[1]s",
-			c.Primary, c.Name, nodeNames(c.Spec, failing))
+			"no node of cluster %s would be able to take over. The qdevice heuristics fail on %s. "+
+				"Current state: the quorum device votes for %s",
+			c.Name, nodeNames(c.Spec, failing), c.Primary)
 		h.NextSteps = []api.Remedy{{
-			Text: "if a node with failing heuristics is in standby, in maintenance mode or banned in Pacemaker, " +
-				"undo that. " +
-				"To see the heuristics commands, run:",
+			Text: "find out why the heuristics (the node's health checks) fail. They may reject a node that is in " +
+				"standby, in maintenance mode or banned in Pacemaker. To see their commands, run:",
 			Host: NodeHost(c.Spec, failing[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
 		}}
 		return h
 	case needsOperatorToMoveVote(v, c):
 		h := health.New(c.Name, health.CauseVoteNotTransferable, "",
-			"cluster %[2]s would need a manual failover if a node failed. The remaining nodes would have no quorum "+
-				"until an operator fenced the failed node. Current state: the quorum device votes for %[1]s",
+			"cluster %[2]s would need a manual failover if a node failed. The failed node would keep the quorum "+
+				"device's vote until an operator fenced it. Until then, the remaining nodes would have no quorum. "+
+				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 		h.NextSteps = []api.Remedy{
 			{Text: "to make failover automatic, choose one of three options. " +
 				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices. " +
 				"The witnesses then fence a failed node themselves"},
 			{Text: "option 2: set `algorithm: ffsplit` for the quorum device in corosync.conf"},
-			{Text: "option 3: in Quorate, set `wait_for_all: no`, so that the witnesses let a failed node's vote " +
-				"expire. Do this only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`"},
+			{Text: "option 3 is safe only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`. Set the " +
+				"matching `wait_for_all: no` in Quorate. A failed node then loses the vote after a timeout"},
 		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
@@ -160,7 +160,8 @@ func CheckVoting(c *cluster.Cluster) error {
 	case len(disconnected) > 0:
 		return fmt.Errorf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
-		return errors.New("all nodes are connected, but none of them has been given the vote")
+		return fmt.Errorf("all nodes are connected, but none of them has been given the vote. For details, "+
+			"run `witnessctl cluster explain %s`", c.Name)
 	}
 	return nil
 }
@@ -202,8 +203,8 @@ func DescribeNoVote(s *cluster.Registry, c *cluster.Cluster) string {
 	why := textutil.ErrorText(CheckVoting(c))
 	for i := range c.Spec.Members {
 		if m := &c.Spec.Members[i]; isRunningOutsideCluster(s, c, m) {
-			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. "+
-				"If Pacemaker considers the node fenced, its resources may be running on two nodes",
+			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. Check that its "+
+				"resources are stopped, or they may be running on two nodes",
 				m.Name)
 		}
 	}
@@ -232,10 +233,10 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
 			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. "+
-				"Otherwise, check whether Pacemaker considers the node fenced. "+
-				"If so, a virtual IP or a database may now be active on two nodes. In "+
-				"that case, stop the node's resources or power off its host:", spec.Name), "",
+			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. Otherwise, its virtual IP or "+
+				"database may be active on two nodes, because Pacemaker restarts the resources of a fenced node "+
+				"elsewhere. If Pacemaker shows the node as fenced, stop its resources or power off its "+
+				"host:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
 			builder.AddIneligible(spec, "is not connected")

@@ -196,7 +196,7 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 		return fmt.Errorf("fence_witness has not reported the state of SBD on %s. "+
 			"It is therefore unknown whether that node resets itself when it loses quorum", name)
 	case node.SBD.Problem != message.None:
-		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, node.SBD.Problem)
+		return fmt.Errorf("self-fencing (SBD) does not work on %s. Reason: %s", name, node.SBD.Problem)
 	case node.SBD.ageAt(state, at) > SBDReportLifetime:
 		return fmt.Errorf("the last SBD status from %s is older than %s. Check that Pacemaker runs the monitor "+
 			"operation of fence_witness on that node, and that the node is not in maintenance mode",

@@ -34,7 +34,7 @@ func (f *Forecast) estimateTime(t *trial) (duration, basis string) {
 		slices.Sort(past)
 		took = past[len(past)/2]
 		from = "The time was measured in earlier failovers"
-		caveat := ", adjusted for the current lease TTL"
+		caveat := ". It is adjusted for the current lease TTL"
 		if t.endsWithoutTimer() {
 			caveat = ". A failover can take longer if the failed host hangs instead of closing its connections"
 		}
@@ -171,7 +171,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 		f.Loss = new(0.0)
 		f.lossText = "none"
 		f.addFinding("forecast.loss", "",
-			"no data loss is expected, because the promoted replica must have every synchronously replicated write")
+			"no data loss is expected. A replica is promoted only if it has every synchronously replicated write")
 		return "No synchronously replicated write would be lost. "
 	}
 	var timed []time.Duration

@@ -117,7 +117,7 @@ func forecastScenario(
 		t = runTrial(v, c, scenario, c.Primary)
 	case len(votingNodes(c)) == 0:
 		f.Summary = "If a node failed now, the other nodes would have to reach quorum without the quorum device's " +
-			"vote. Status: " +
+			"vote. Currently, " +
 			current.Reason + "."
 	case current.Cause == health.CauseNoVote || current.Cause == health.CauseNoCandidate:
 		// The corosync nodes count the votes and run the service themselves, so a trial of the

@@ -155,8 +155,7 @@ func (patroniModel) checkCanCommit(p *Predictor, f *cluster.Failure, primary str
 			return nil
 		}
 	}
-	return fmt.Errorf("%s would be unable to commit, because synchronous_mode_strict is on and no standby "+
-		"would be left",
+	return fmt.Errorf("%s would be unable to commit. No standby would be left, and synchronous_mode_strict is on",
 		primary)
 }
 

@@ -92,9 +92,10 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 // SessionEndedError returns the refusal for a request whose session has ended.
 func (m *MemberUpdate) SessionEndedError() *entry.Error {
 	return entry.Refusedf(api.RuleLeaseEnded,
-		"the session of %s in cluster %s has ended. The agent recovers automatically. "+
-			"A custom client must stop the service and release the lease with the "+
-			"old session ID. It can then acquire the lease again with a new session ID",
+		"the session of %s in cluster %s has ended. "+
+			"witness-agent opens a new session with the witnesses automatically. "+
+			"If you use your own lease API client, stop the service and release the lease with the old session ID. "+
+			"Then acquire the lease again with a new session ID",
 		m.Member, m.Lease)
 }
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -56,7 +55,7 @@ func (k Kind) Evaluate(eval *cluster.Evaluator) {
 		for _, m := range c.Spec.Members {
 			inputs := fmt.Sprintf("member=%s position=%s", m.Name, StateOf(c).Replica(m.Name).Report.Position)
 			if err := checkPromotionAt(s, c, m.Name, eval.View.Now); err != nil {
-				eval.AddFinding(err.Rule, health.No, inputs, m.Name+" cannot acquire the lease: "+err.Msg)
+				eval.AddFinding(err.Rule, health.No, inputs, m.Name+" cannot acquire the lease. Reason: "+err.Msg)
 			} else {
 				eval.AddFinding("lease.turn", health.Yes, inputs, m.Name+" is allowed to acquire the lease")
 			}
@@ -83,7 +82,8 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false, health.Finding{
 			Rule:    "lease.self-fencing",
 			Verdict: health.No,
-			Text:    c.Primary + " has lost its lease, but may still be accepting writes as a standalone node",
+			Text: c.Primary + " may still be accepting writes without the other Galera node. " +
+				"The witnesses do not power off the hosts of this cluster, so check that server yourself",
 		})
 		recordBlockingRule(eval)
 	case s.HasEvidence(c):
@@ -107,11 +107,17 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		})
 		recordBlockingRule(eval)
 	default:
-		eval.Require(false,
-			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Primary +
-				" may still be running. " +
-				"Cluster " + c.Name + " requires self-fencing (such as a watchdog), but this primary did not " +
-				"report the required type of self-fencing"})
+		required := "a hardware watchdog"
+		if c.Spec.SelfFencing == string(api.SelfFencingSoftware) {
+			required = "self-fencing"
+		}
+		eval.Require(false, health.Finding{
+			Rule:    "lease.self-fencing",
+			Verdict: health.No,
+			Text: fmt.Sprintf("%s may still be running. The witnesses cannot rely on %s to stop it. "+
+				"The failover waits until the primary reports that it has stopped, or %s is confirmed off",
+				c.Primary, required, c.PrimaryHost),
+		})
 		recordBlockingRule(eval)
 	}
 }
@@ -320,7 +326,7 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
 				Text: fmt.Sprintf("fencing %[1]s would cause an outage of another cluster. "+
-					"The host also runs the healthy primary of %[2]s. Currently, %[3]s",
+					"The host also runs the healthy primary of %[2]s, which cannot fail over. Status of %[2]s: %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}
@@ -372,9 +378,9 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 				"Wait until the lag is gone, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target",
-			"%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
-				"and repeat the switchover",
-			to, c.Primary, textutil.ReasonSuffix(StateOf(c).Replica(to).Report.LinkError))
+			"%s cannot take over, because it is not replicating from %s. "+
+				"Repair replication, and repeat the switchover%s",
+			to, c.Primary, linkErrorSuffix(StateOf(c).Replica(to)))
 	case !forced && checkServiceReachable(c, to) != nil:
 		refuse("switchover.target", "%s cannot take over: %s", to, checkServiceReachable(c, to))
 	case !forced && checkEligibleForGroup(s, c, c.Spec.Member(to).Host) != nil && checkReplicaCaughtUp(c, to) == nil:
@@ -421,7 +427,7 @@ func ruleTargetHasData(s *cluster.Registry, c *cluster.Cluster, to string, now e
 	hasData := err == nil
 	text := to + " has the data that is required for a promotion"
 	if !hasData {
-		text = "promoting " + to + " could lose writes: " + err.Error()
+		text = "promoting " + to + " could lose writes. Reason: " + err.Error()
 	}
 	return hasData, health.Finding{Rule: cluster.RuleBehind, Verdict: health.VerdictOf(hasData), Text: text}
 }

@@ -61,8 +61,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	case c.Spec.SelfFencing == string(api.SelfFencingSoftware):
 		assumed.Reason = c.Primary + " does not report that self-fencing is enabled"
 	default:
-		assumed.Reason = "self-fencing without a hardware watchdog is not accepted as evidence that a failed " +
-			"primary has stopped"
+		assumed.Reason = "software self-fencing is not accepted as evidence that a failed primary has stopped"
 		assumed.NextSteps = []api.Remedy{{Text: "to rely on software self-fencing, set `self_fencing: software`. " +
 			"This risks split-brain if the primary's kernel hangs during a network partition"}}
 	}

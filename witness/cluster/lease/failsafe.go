@@ -218,8 +218,10 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 		return nil
 	case len(f.Required) == 0:
 		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. "+
-			"Its replicas were removed from Quorate's configuration, but may still be running. "+
-			"Failsafe mode keeps %[1]s running as long as it can reach them",
+			"Failsafe mode keeps it running as long as it can reach its replicas. "+
+			"The witnesses cannot check those replicas, because they were removed from Quorate's configuration "+
+			"or reinstalled. The old replicas may still be running. "+
+			"A failover must wait until %[1]s reports that it has stopped, or its host is confirmed off",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
@@ -243,11 +245,12 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". However, failsafe mode is on, and postpones the stop while all replicas "+
-			"permit the primary to run. The failover waits until replica %s has withdrawn that permission",
+		e.Reason += fmt.Sprintf(". However, in failsafe mode the replicas can keep the primary running for longer. "+
+			"The failover waits for an automatic report from %s that it has stopped doing so",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
-		e.Reason += ". However, failsafe mode may have postponed the stop, so the failover waits longer than usual"
+		e.Reason += ". However, in failsafe mode the replicas may have granted the primary extra time. " +
+			"The failover also waits for that time to run out"
 	}
 }
 

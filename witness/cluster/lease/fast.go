@@ -69,7 +69,7 @@ func evaluateFastFailover(eval *cluster.Evaluator) {
 	eval.AddFinding("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
 	if !passesFastFailoverRules(eval) {
 		eval.Conclude(eval.Verdict.DecisiveRule,
-			"%s appears to be down, but this cluster's failover waits for its lease to expire. Reason: %s", name,
+			"%s appears to be down, but the failover waits for the primary's lease to expire. Reason: %s", name,
 			eval.Verdict.Summary)
 		return
 	}
@@ -121,8 +121,8 @@ func passesFastFailoverRules(eval *cluster.Evaluator) bool {
 // ruleNotPoweringOff requires that no power-off of the named host is in progress. The finding is
 // meaningful only if the rule fails.
 func ruleNotPoweringOff(s *cluster.Registry, name string) (bool, health.Finding) {
-	return s.PendingPowerOff(name) == nil,
-		health.Finding{Rule: "fence.pending", Verdict: health.Wait, Text: "a power-off is already in progress"}
+	text := "a power-off is already in progress, so the witnesses do not start another one"
+	return s.PendingPowerOff(name) == nil, health.Finding{Rule: "fence.pending", Verdict: health.Wait, Text: text}
 }
 
 // ruleFastAllowed requires that every lease held on the host accepts an early power-off, because
@@ -137,13 +137,14 @@ func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Find
 			return false, health.Finding{
 				Rule:    "lease.grace",
 				Verdict: health.Wait,
-				Text: other.Name + " has a grace period (`grace_period`), " +
-					"which rules out fast failover",
+				Text: other.Name + " has a grace period (`grace_period`), which gives its primary time to stop " +
+					"before it is fenced",
 			}
 		}
 		allowed := s.UsesFastFailover(other.Spec) && Kind{}.UsesFenceDevices(other.Spec)
 		if other != c && !allowed {
-			text := fmt.Sprintf("%s also runs the primary of cluster %s, which does not use fast failover",
+			text := fmt.Sprintf("%s also runs the primary of cluster %s. That cluster does not allow fencing "+
+				"before its lease expires (see its `fast_failover` and `fencing` settings)",
 				c.PrimaryHost, other.Name)
 			return false, health.Finding{Rule: "fast.policy", Verdict: health.No, Text: text}
 		}
@@ -175,7 +176,7 @@ func ruleCandidateReachable(v cluster.View, c *cluster.Cluster) (bool, health.Fi
 	return false, health.Finding{
 		Rule:    "candidate.connected",
 		Verdict: health.No,
-		Text: "no replica of " + c.Name + " has been reliably reachable from the witnesses. The primary may only " +
-			"appear to be down because the witnesses have a network problem",
+		Text: "no replica of " + c.Name + " has been reliably reachable from the witnesses. " +
+			"The fault may therefore be in the witnesses' network, and the primary may be healthy",
 	}
 }

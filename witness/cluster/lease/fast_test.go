@@ -120,10 +120,10 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 		"the host was turned away": {why: "may be a false alarm", events: with(func(env *testEnv) {
 			env.reportDown("a", host.SignalRejected, "w2")
 		})},
-		"the standby is unreachable too": {why: "a network problem", events: with(func(env *testEnv) {
+		"the standby is unreachable too": {why: "in the witnesses' network", events: with(func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 		})},
-		"the standby was never reachable": {why: "a network problem", events: func(env *testEnv) {
+		"the standby was never reachable": {why: "in the witnesses' network", events: func(env *testEnv) {
 			env.reportDown("b", host.SignalReach, "w2")
 			env.advanceTime(time.Minute)
 			silent(env)
@@ -175,7 +175,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		})
 		env.testDevice("a")
 		env.reportHostDown("a")
-		env.expectNoPowerOff("one", "two, which does not use fast failover")
+		env.expectNoPowerOff("one", "two. That cluster does not allow fencing before its lease expires")
 	})
 	t.Run("the group cannot move", func(t *testing.T) {
 		env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" })

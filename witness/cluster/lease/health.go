@@ -51,16 +51,17 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case c.Settings.Pause && report.Primary && report.Ready:
 		return newHealth(health.CausePaused, "%s", describeMaintenance(c))
 	case report.Unchecked != "" && report.Ready:
-		return newHealth(health.CausePrimaryUnhealthy, "primary %s is running, but its agent cannot check it: %s",
+		return newHealth(health.CausePrimaryUnhealthy, "primary %s is running, but its agent cannot check it. "+
+			"Reason: %s",
 			c.Primary,
 			report.Unchecked)
 	case !report.Primary || !report.Ready:
-		return newHealth(health.CausePrimaryUnhealthy, "%s has the lease of cluster %s, "+
-			"but is not a healthy primary: %s",
+		return newHealth(health.CausePrimaryUnhealthy, "%s has the lease of cluster %s, but is not a healthy "+
+			"primary. Reason: %s",
 			c.Primary, c.Name,
 			textutil.OrDefault(report.Reason, "it does not accept writes yet"))
 	case report.WritesBlocked != "":
-		return newHealth(health.CausePrimaryUnhealthy, "primary %s does not accept writes: %s",
+		return newHealth(health.CausePrimaryUnhealthy, "primary %s does not accept writes. Reason: %s",
 			c.Primary, report.WritesBlocked)
 	case !hasCandidate:
 		return newHealth(health.CauseNoCandidate, "%s", candidateFinding.Text)
@@ -207,7 +208,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 			builder.AddStep(advice+":", spec.Host, restartAgent)
 		case notReady != nil:
-			builder.AddIneligible(spec, "is not ready: "+notReady.Error())
+			builder.AddIneligible(spec, "is not ready. Reason: "+notReady.Error())
 			builder.AddStep(spec.Name+" is not ready. `witnessctl cluster show "+c.Name+
 				"` gives the cause, and the agent's log has the details:", spec.Host, "journalctl -u witness-agent -e")
 		case checkResidency(c, spec.Name) != nil:
@@ -228,8 +229,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	if stuck && len(lacking) > 0 {
 		sortByData(c, lacking)
 		addBootstrapStep(builder, lacking[0])
-		advice := fmt.Sprintf("%s has the newest data among the available members (%s), but may still be missing "+
-			"writes. Promote it only if you cannot recover a member with newer data:",
+		advice := fmt.Sprintf("%s has the newest data among the available members, but may still be missing writes. "+
+			"Replication positions: %s. Promote %[1]s only if you cannot recover a member with newer data:",
 			lacking[0], describePositions(c, lacking))
 		builder.AddStep(advice, "",
 			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'",

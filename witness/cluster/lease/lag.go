@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -186,11 +185,20 @@ func (m *MemberUpdate) reachesTarget(c *cluster.Cluster) bool {
 	return target != nil && coversTarget(m.Report.Position, target, r.Replica(r.Latest.Member).HighWaterMark)
 }
 
+// linkErrorSuffix returns the replication error of a replica as the last sentence of a message, or
+// "" if there is none.
+func linkErrorSuffix(replica *Replica) string {
+	if replica.Report.LinkError == "" {
+		return ""
+	}
+	return ". Replication error: " + replica.Report.LinkError
+}
+
 // checkNotStale returns an error if a replica is marked as disconnected or behind for longer than
 // max_lag_time. This limits the writes that an asynchronous failover can lose.
 func checkNotStale(c *cluster.Cluster, replica *Replica) error {
 	limit := MaxLagTime(c.Spec)
-	cause := textutil.ReasonSuffix(replica.Report.LinkError)
+	cause := linkErrorSuffix(replica)
 	switch {
 	case replica.Lag.Disconnected:
 		return fmt.Errorf("its replication link has been down for more than %s (the limit in `max_lag_time`)%s",

@@ -39,7 +39,8 @@ func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 		replica lease.MemberReport
 		written uint64
 	}{
-		"link has been down for more than 10s (the limit in `max_lag_time`): Access denied": {disconnected, 10},
+		"link has been down for more than 10s (the limit in `max_lag_time`). " +
+			"Replication error: Access denied": {disconnected, 10},
 		"more than 10s behind the primary": {
 			replicaReport(11, 1, 0), 500,
 		},

@@ -100,8 +100,7 @@ func multiPrimaryEvidence(c *cluster.Cluster) []cluster.EvidenceStatus {
 		Reason:    fmt.Sprintf("%s cannot commit without %s", c.Primary, peer.Member),
 	}
 	if !status.Available {
-		status.Reason = c.Primary + " may still be accepting writes as a standalone node, without replicating " +
-			"to " + peer.Member
+		status.Reason = c.Primary + " may still be accepting writes without the other Galera node, " + peer.Member
 	}
 	return []cluster.EvidenceStatus{status}
 }

@@ -155,7 +155,7 @@ func (m *MemberUpdate) instructStandby(
 		response.Action = api.LeaseActionAcquire
 		response.Reason = c.Name + " has no primary"
 		if err := checkPromotionAt(s, c, m.Member, now); err != nil {
-			response.Reason += ", and " + m.Member + " cannot acquire the lease: " + err.Msg
+			response.Reason += ", and " + m.Member + " cannot acquire the lease. Reason: " + err.Msg
 		}
 	case c.PendingFence != nil:
 		response.Action = api.LeaseActionWait
@@ -270,10 +270,10 @@ func checkGroupPlacement(s *cluster.Registry, c *cluster.Cluster) error {
 		err := checkEligible(s, grouped, grouped.Spec.MemberOn(c.PrimaryHost).Name)
 		if err != nil && slices.ContainsFunc(c.Spec.Members, canTakeOverGroup) {
 			return fmt.Errorf(
-				"the primary must move away from %[2]s, because cluster %[1]s cannot have its primary there. "+
-					"Both clusters are in one colocation group, so their primaries must share a host. "+
+				"the primary of %[4]s must move away from %[2]s. "+
+					"Clusters %[4]s and %[1]s are colocated, so their primaries must share a host. "+
 					"The member of %[1]s on %[2]s cannot be promoted, because %[3]s",
-				grouped.Name, c.PrimaryHost, err,
+				grouped.Name, c.PrimaryHost, err, c.Name,
 			)
 		}
 	}

@@ -111,8 +111,7 @@ func TestColocationGroupIsAddedToRunningLeases(t *testing.T) {
 func TestAGroupStaysTogether(t *testing.T) {
 	env := newShards(t, func(c *cluster.ClusterSpec) { c.ColocationGroup = "web" })
 	env.MustApply(env.newRelease("one/a", lease.MemberReport{Reason: "it has crashed"}))
-	env.expectAcquire("one/b", ready, "the primary of cluster two is on a. "+
-		"This cluster is in the same colocation group")
+	env.expectAcquire("one/b", ready, "the primary of cluster two is on a. All primaries of the colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
 	env.expectAcquire("two/a", ready, "the colocated cluster one must fail over to the same host. "+

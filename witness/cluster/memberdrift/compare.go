@@ -91,7 +91,7 @@ func (c *comparison) listReadable(name string, snapshots []*snapshot) (readable 
 				"The agent.yaml on %s does not list it under `drift`",
 				name, member.Name, member.Host)
 		case found.err != "":
-			c.addUnknown("the %s configuration of %s was not compared, because %s", name, member.Name, found.err)
+			c.addUnknown("the %s configuration of %s was not compared. Cause: %s", name, member.Name, found.err)
 		default:
 			readable = append(readable, memberSource{member.Name, s.keyID, found})
 		}

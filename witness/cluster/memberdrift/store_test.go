@@ -106,7 +106,7 @@ func TestWhatWasNotComparedIsUnknown(t *testing.T) {
 		f.reportValues("redis", "hmac:1", "hmac:1")
 		f.expectStatus(api.DriftUnknown, "the agent on h3 has sent no recent report")
 		f.reportSource("h3", "key", api.ConfigSource{Name: "redis", Error: "it is down"})
-		f.expectStatus(api.DriftUnknown, "the redis configuration of pg3 was not compared, because it is down")
+		f.expectStatus(api.DriftUnknown, "the redis configuration of pg3 was not compared. Cause: it is down")
 		f.reportSource("h3", "key", api.ConfigSource{Name: "nftables"})
 		f.expectStatus(api.DriftUnknown, "redis configuration of pg3", "nftables configuration of pg1")
 		f.reportSource("h3", "other", api.ConfigSource{

@@ -308,7 +308,8 @@ func requirePowerOffRules(eval *cluster.Evaluator, host string) bool {
 			health.Finding{
 				Rule:    "fence.device",
 				Verdict: health.No,
-				Text:    c.Name + " has `fencing: self`, so the witnesses do not power its hosts off",
+				Text: c.Name + " has `fencing: self`, so the witnesses do not power its hosts off. " +
+					"A failover must wait for self-fencing or other evidence that the primary has stopped writing",
 			})
 	}
 	if !eval.RequireQuietly(s.CheckPrimaryAddress(host)) {
@@ -464,8 +465,9 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	finding.Inputs = fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	eval.Verdict.Findings = append(eval.Verdict.Findings, finding)
 	eval.Conclude(finding.Rule,
-		"%s will not be fenced until the primary's lease TTL has run out. By then, Patroni should have stopped the "+
-			"primary on its own. The witnesses wait because %s",
+		"%s will not be fenced until the primary's lease TTL has run out. "+
+			"By then, Patroni should have stopped the primary on its own. "+
+			"An earlier failover would rely on fencing alone, but %s",
 		hostName, finding.Text)
 	return true
 }

@@ -75,7 +75,7 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 		addMemberRecoverySteps(view, builder)
 		advice := "or bring the old primary " + c.Primary + " back"
 		if view.Hosts().IsHostUnresponsive(hostName) {
-			advice += ". Its host does not respond, so check its power and network first. Then run"
+			advice += ". Its host does not respond, so check its power and network first. Then restart Patroni there"
 		}
 		builder.AddStep(advice+":", hostName, restartPatroni)
 	}
@@ -127,8 +127,8 @@ func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuild
 			addUnresponsiveHostSteps(view, builder, spec)
 		case m == nil:
 			builder.AddIneligible(spec, "is not connected to the witnesses")
-			builder.AddStep(fmt.Sprintf("if %s does not rejoin automatically, restart Patroni:", spec.Name), spec.Host,
-				restartPatroni)
+			advice := fmt.Sprintf("if %s does not rejoin automatically, restart Patroni on %s:", spec.Name, spec.Host)
+			builder.AddStep(advice, spec.Host, restartPatroni)
 		case m.Healthy() && hasCandidate:
 			// A running member needs no steps as long as some replica could take over.
 		case m.Healthy() && checkResidency(builder.Cluster, m.Name) != nil:

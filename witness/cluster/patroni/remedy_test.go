@@ -81,7 +81,7 @@ func TestWatchdogAdviceStartsWithTheDevice(t *testing.T) {
 	l := newDemoLog(t)
 	watchdog, _ := l.State().EvidenceOf(l.DemoCluster(), host.EvidenceSelfFenced)
 	must.Contain(t, watchdog.Reason, "has no watchdog settings")
-	must.Contain(t, watchdog.NextSteps[0].Text, "check that each host has a watchdog device")
+	must.Contain(t, watchdog.NextSteps[0].Text, "only on hosts that have a watchdog device")
 }
 
 func TestUnconfirmedFencingHasAFindingForItsRule(t *testing.T) {

@@ -94,8 +94,8 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", so the witnesses are not cut off from " +
 		"the cluster"
 	if !ok {
-		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. The primary may only "+
-			"appear to be down because the witnesses have a network problem",
+		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. "+
+			"The fault may therefore be in the witnesses' network, and the primary may be healthy",
 			c.Name)
 	}
 	return ok, health.Finding{

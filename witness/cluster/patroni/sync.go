@@ -70,8 +70,8 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
 		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		status.Reason = "a commit may not have reached any standby. " +
-			"The `quorum` value in Patroni's /sync key is out of range for the number of standbys"
+		status.Reason = "the witnesses cannot tell whether commits wait for a standby. " +
+			"The `quorum` value in Patroni's /sync key must be at least 0 and less than the number of standbys"
 	case key.ModRevision <= StateOf(c).StaleSyncRevision:
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
 			"The list of synchronous standbys in that key may be outdated"

@@ -104,11 +104,11 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 		return status
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
-		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed, because %v", c.Primary, err)
+		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed. Reason: %v", c.Primary, err)
 		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
-		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, check that each host has a watchdog device. " +
-			"Only on hosts that have one, set `watchdog: &watchdog {mode: required}` and the tag `" +
-			eligibility.WatchdogTag + ": *watchdog` in patroni.yml, then restart Patroni. " +
+		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, edit patroni.yml, but only on hosts that have " +
+			"a watchdog device. Set `watchdog: &watchdog {mode: required}`, add `" +
+			eligibility.WatchdogTag + ": *watchdog` under `tags`, then restart Patroni. " +
 			"The tag shows the watchdog settings to the witnesses"}}
 		return status
 	}
@@ -122,9 +122,9 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:
-		status.Reason = "the watchdog may not reset an isolated primary. With failsafe_mode, the primary keeps " +
-			"feeding its watchdog until it loses contact with a standby in Patroni's /failsafe key. " +
-			"That key lists no standby yet"
+		status.Reason = "the watchdog may not reset an isolated primary. " +
+			"failsafe_mode is on and Patroni's /failsafe key lists no standby yet, so the primary would keep running " +
+			"on its own"
 	default:
 		ttl := leaseTTL(registry, c.PrimaryLease)
 		timeout := watchdogTimeout(ttl, StateOf(c).Watchdog.Margin)

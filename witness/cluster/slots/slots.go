@@ -164,8 +164,8 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 		}
 		if err := checkCopy(slot.Name, report.Slots); err != nil {
 			out.Reason = fmt.Sprintf("on %s, %s", member, err)
-			out.Remedy = "A new slot needs time to synchronize. If the problem persists, check the logs of " +
-				"PostgreSQL and its cluster manager on " + member
+			out.Remedy = "If the slot was created recently, wait for it to synchronize. " +
+				"Otherwise, check the logs of PostgreSQL and its cluster manager on " + member
 			if errors.Is(err, errLeftOver) {
 				out.Remedy = "Call pg_drop_replication_slot for this slot on " + member
 			}

@@ -84,12 +84,12 @@ func (g *hypervisorGuard) awaitLostContacts(ctx context.Context, hypervisor stri
 func (g *hypervisorGuard) checkContactsLost(hypervisor string) error {
 	v := g.fencer.View()
 	if len(v.Alive) <= len(v.Voters)/2 {
-		return fmt.Errorf("witness %s is cut off from the other witnesses. "+
-			"It cannot rule out that hypervisor %s still runs other VMs",
-			v.Self(), hypervisor)
+		return fmt.Errorf("it would power off hypervisor %s, which may still run other VMs. "+
+			"Witness %s is cut off from the other witnesses, so it cannot confirm that the hypervisor is down",
+			hypervisor, v.Self())
 	}
 	if contacts := v.Clusters().Hosts().PossibleHypervisorContacts(g.spec, g.action.Index); len(contacts) > 0 {
-		return fmt.Errorf("a power-off of the whole hypervisor %s may be unnecessary. "+
+		return fmt.Errorf("powering off the whole hypervisor %s is a last resort. "+
 			"Witness %s may still be able to reach the hypervisor and stop only the VM %s",
 			hypervisor, strings.Join(contacts, " or "), g.spec.Name)
 	}

@@ -31,9 +31,8 @@ func (f *Fencer) deferralFor(ctx context.Context, action *cluster.Action, before
 	d.check = sync.OnceValue(func() error {
 		switch {
 		case action.DeferIf == cluster.DeferIfDeviceAnswers:
-			d.reason = "the power-off was postponed. The fence device is reachable again. " +
-				"If a power outage has just ended, host " + action.Host +
-				" may be booting. Quorate is waiting for the host to rejoin"
+			d.reason = "the power-off was postponed to give host " + action.Host + " time to rejoin. " +
+				"Its fence device has just become reachable again, so the host may be booting after a power outage"
 		case f.Liveness != nil && f.Liveness.SignOfLifeSince(ctx, action.Host, time.Now(), longLivenessWindow) != "":
 			d.reason = "the power-off was postponed. Host " + action.Host +
 				" is reachable, so Quorate is waiting for the primary to step down or reclaim its lease"

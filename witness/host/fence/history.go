@@ -126,8 +126,8 @@ func unfinishedStopReports(s *witness.State, spec *host.Host, devices []fencing.
 func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string {
 	for i := range devices {
 		if places := devices[i].UnfinishedStop; places != "" {
-			return fmt.Sprintf(" Quorate could not confirm that an attempt to stop the VM finished on %s. "+
-				"The VM may still write data even if the hypervisor lists it as off. "+
+			return fmt.Sprintf(" A stop command from this or an earlier attempt may not have finished on %s. "+
+				"The VM's process may still be writing data, even if the hypervisor lists the VM as off. "+
 				"Check on the hypervisor that the VM's process has exited, and then run `witnessctl fence "+
 				"confirm-off %s`.", places, name)
 		}

@@ -51,6 +51,19 @@ type hypervisorGuard struct {
 	config *witness.Config
 	spec   *host.Host
 	action *cluster.Action
+	// isObsolete is set if a level was skipped because the host was confirmed off in another way.
+	isObsolete bool
+}
+
+// powerOff runs the power-off of the host, and checks each hypervisor level before it is used.
+func (g *hypervisorGuard) powerOff(ctx context.Context, opened fencing.Host) fencing.Result {
+	opened.CheckLevel = g.checkLevel
+	res := fencing.Off(ctx, opened, g.fencer.Timing)
+	if g.isObsolete && res.Outcome != fencing.Confirmed {
+		res.Reason = g.spec.Name + " was confirmed off separately in the meantime, so this attempt was abandoned. " +
+			"Result of the abandoned attempt: " + res.Reason
+	}
+	return res
 }
 
 // checkLevel implements fencing.Host.CheckLevel.
@@ -63,9 +76,9 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	case isOff:
 		return g.checkOnlyOn(ctx, hypervisor)
 	case g.fencer.View == nil || g.fencer.Liveness == nil:
-		return errors.New("this witness cannot rule out that the hypervisor still runs other VMs")
+		return errors.New("it would power off the whole hypervisor, which may still run other VMs")
 	case g.fencer.View().State.LevelHasWrongDevice(g.spec.Name, level):
-		return fmt.Errorf("a fence device of hypervisor %s seems to control another machine", hypervisor)
+		return fmt.Errorf("a device at this level seems to control another machine, not hypervisor %s", hypervisor)
 	}
 	began := time.Now()
 	if err := g.checkState(hypervisor); err != nil {
@@ -83,8 +96,9 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	// To an overloaded witness, a working hypervisor and its guests can seem to be down.
 	if g.fencer.ShortageSince != nil {
 		if shortage := g.fencer.ShortageSince(began); shortage != "" {
-			return fmt.Errorf("this witness was too overloaded to check whether hypervisor %s still runs other VMs "+
-				"(%s)", hypervisor, shortage)
+			return fmt.Errorf("it would stop every VM on the hypervisor. "+
+				"This witness was too overloaded to check whether hypervisor %s is really down (%s)",
+				hypervisor, shortage)
 		}
 	}
 	if err := g.checkContactsLost(hypervisor); err != nil {
@@ -125,15 +139,17 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 	// The platform cannot verify the ID of a VM on an unreachable hypervisor. The last check shows
 	// that the settings name a VM that really ran there.
 	case state.Location.Hypervisor != hypervisor:
-		return fmt.Errorf("the last device check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
+		return fmt.Errorf("it could power off the wrong hypervisor, because "+
+			"the last device check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
 	case state.IsOff() && state.FencedIndex > g.action.Index:
+		g.isObsolete = true
 		return fmt.Errorf("this attempt is obsolete, because %s has been confirmed off separately in the "+
 			"meantime", g.spec.Name)
 	case g.action.Request == 0 && isReplaced && !isAwaited:
-		return fmt.Errorf("the failover is no longer waiting for fencing, so it does not need a power-off of "+
-			"hypervisor %s", hypervisor)
+		return fmt.Errorf("it would stop every VM on hypervisor %s, "+
+			"and no failover depends on this power-off anymore", hypervisor)
 	case v.State.Registry.WitnessLocation(v.Self()).Hypervisor == hypervisor:
-		return fmt.Errorf("witness %s runs on hypervisor %s itself", v.Self(), hypervisor)
+		return fmt.Errorf("it would also stop witness %s, which runs on hypervisor %s", v.Self(), hypervisor)
 	case lost.LosesQuorum(v.Presence):
 		return fmt.Errorf("the witnesses would lose their quorum if hypervisor %s were powered off", hypervisor)
 	}

@@ -107,7 +107,7 @@ func TestHypervisorStaysOnWhileAnotherWitnessReachesIt(t *testing.T) {
 
 		res := p.executePowerOff(t, p.fencer)
 		must.Equal(t, p.commands(), "")
-		must.Contain(t, res.Reason, "hypervisor kvm1 may be unnecessary. Witness w2")
+		must.Contain(t, res.Reason, "hypervisor kvm1 is a last resort. Witness w2")
 		must.Equal(t, p.awaitPowerOff(t).Executor, "w2")
 		must.Equal(t, p.executePowerOff(t, w2).Outcome, cluster.OutcomeConfirmed)
 		must.Equal(t, p.commands(), "")
@@ -140,7 +140,7 @@ func TestIsolatedWitnessLeavesTheHypervisorOn(t *testing.T) {
 		time.AfterFunc(6*time.Second, func() { p.node.SetAlive("w1") })
 		res := p.fencer.Execute(t.Context(), p.node.State(), action, nil)
 		must.Equal(t, p.commands(), "")
-		must.Contain(t, res.Reason, "witness w1 is cut off from the other witnesses")
+		must.Contain(t, res.Reason, "Witness w1 is cut off from the other witnesses")
 	})
 }
 

@@ -29,14 +29,15 @@ func describeHypervisorCommands(cfg *witness.Config, spec *host.Host, devices []
 		case isOff:
 			text += fmt.Sprintf("The whole hypervisor %s was powered off, with all of its guests. ", hypervisor)
 		default:
-			text += fmt.Sprintf("The whole hypervisor %s may have been powered off, with all of its guests. ",
+			text += fmt.Sprintf("Quorate tried to power off the whole hypervisor %s, but the result is unknown. "+
+				"All of its guests may be off. ",
 				hypervisor)
 		}
 	}
 	if text == "" {
 		return ""
 	}
-	return text + "Quorate never powers a hypervisor on, so start it yourself after the repair."
+	return text + "Quorate never powers a hypervisor on, so start it yourself when it is safe to use."
 }
 
 // describeStoppedHypervisor returns the reason of a failed power-on, if

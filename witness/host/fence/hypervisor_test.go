@@ -259,7 +259,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"the executor runs on the hypervisor", func(t *testing.T, p *platform) {
 			p.reportLocation(t, "w1", "", "kvm1")
 			p.crash("kvm1")
-		}, "", "witness w1 runs on hypervisor kvm1"},
+		}, "", "witness w1, which runs on hypervisor kvm1"},
 		{"the quorum needs a witness on the hypervisor", func(t *testing.T, p *platform) {
 			p.reportLocation(t, "w2", "", "kvm1")
 			p.node.SetAlive("w1", "w2")

@@ -102,8 +102,7 @@ func (f *Fencer) Execute(
 	switch action.Kind {
 	case cluster.ActionFenceOff:
 		opened.Histories = f.buildHistories(ctx, s, spec)
-		opened.CheckLevel = (&hypervisorGuard{fencer: f, config: s.Config, spec: spec, action: action}).checkLevel
-		res = fencing.Off(ctx, opened, f.Timing)
+		res = (&hypervisorGuard{fencer: f, config: s.Config, spec: spec, action: action}).powerOff(ctx, opened)
 	case cluster.ActionUnblock:
 		res = f.unblockStorage(ctx, opened)
 	case cluster.ActionFenceOn:

@@ -320,7 +320,7 @@ func (k *CertManager) renewCertificate(context.Context) error {
 			return nil
 		}
 		k.lastRenewalErrorAt = now
-		return fmt.Errorf("this witness's certificate expires on %s and was not renewed: %w",
+		return fmt.Errorf("this witness's certificate expires on %s and was not renewed. Cause: %w",
 			current.Leaf.NotAfter.UTC().Format("2006-01-02 15:04:05 UTC"), err)
 	}
 	k.Log.Info("renewed the certificate of this witness", "until", cert.NotAfter)

@@ -39,8 +39,8 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 	// The address becomes a name in the certificate. With the name of another witness, this witness
 	// could impersonate that one.
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
-		return fmt.Errorf("cannot add the host name %s to this witness's certificate, because it is another "+
-			"witness's name. Change this witness's peer address to an IP address",
+		return fmt.Errorf("cannot add this witness's peer address %s to its certificate. "+
+			"That host name is the name of another witness. Change the peer address to an IP address",
 			host)
 	}
 	addresses := slices.Clone(leaf.DNSNames)

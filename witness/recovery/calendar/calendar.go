@@ -143,7 +143,7 @@ func (w *Window) parseDates(field string) error {
 	last, lastErr := time.Parse(time.DateOnly, lastText)
 	isMalformed := firstErr != nil || lastErr != nil
 	if isMalformed || last.Before(first) || first.Year() < 2000 {
-		return errors.New("a date such as 2026-12-24, or an ascending date range such as 2026-12-20..2027-01-05")
+		return errors.New("a date or an ascending date range. Examples: 2026-12-24, 2026-12-20..2027-01-05")
 	}
 	w.first = first.Unix() / 86400
 	w.last = last.Unix() / 86400

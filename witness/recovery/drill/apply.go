@@ -244,7 +244,7 @@ func (tx Tx) applyFinish(c Finish) {
 		if isStillOpen {
 			cause = "is still running"
 		}
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d, because it %s",
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d. The execution %s",
 			c.Execution, cause)
 		return
 	}

@@ -135,7 +135,7 @@ func (s *Spec) checkFaultHosts(cfg Config, hosts []string) error {
 			return fmt.Errorf("it would affect the Pacemaker cluster %q. Drills that inject network faults do not "+
 				"support Pacemaker. Choose a cluster or site without Pacemaker nodes", name)
 		case s.Kind == KindPartition && !slices.ContainsFunc(c.Members, isOutside):
-			return fmt.Errorf("it would isolate all members of cluster %q, so no member could take over", name)
+			return fmt.Errorf("it would isolate all members of cluster %q. No member could take over", name)
 		}
 	}
 	return nil

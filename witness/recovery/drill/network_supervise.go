@@ -113,8 +113,8 @@ func (v View) pollReplicaLossStep(e *recovery.Execution, step *recovery.Step, c 
 func (v View) pollReturnStep(e *recovery.Execution, step *recovery.Step, c *cluster.Cluster) entry.Command {
 	replicas := affectedReplicas(e, c)
 	if len(replicas) == 0 {
-		return newEndStep(e, step, true, "the drill injected no network fault on a replica's host, so there is no "+
-			"replica to wait for. The primary is %s", c.Primary)
+		return newEndStep(e, step, true, "no replica needs to rejoin, because none runs on a host that the drill "+
+			"targeted. The primary is %s", c.Primary)
 	}
 	if haveRejoined, text := v.DescribeRejoin(c, replicas); haveRejoined {
 		return newEndStep(e, step, true, "%s", text)

@@ -135,7 +135,7 @@ func validateNote(n Note) *entry.Error {
 	var problems []string
 	kinds := []string{NoteScenario, NoteAssumption, NoteThirdParty, NoteObservation, NoteAction, NoteDone, NoteAccepted}
 	if !slices.Contains(kinds, n.Kind) {
-		problems = append(problems, "the kind of a note must be one of "+strings.Join(kinds, ", "))
+		problems = append(problems, "the kind of the note is invalid. It must be one of "+strings.Join(kinds, ", "))
 	}
 	if strings.TrimSpace(n.Who.By) == "" {
 		problems = append(problems, "the author's name (--by) is required")

@@ -89,7 +89,7 @@ type Kind struct {
 var Kinds = []Kind{
 	{
 		KindDryRun,
-		"the plan's preconditions are met, and its clusters and endpoints pass their readiness checks. " +
+		"the plan's preconditions are met. Its clusters and endpoints pass their readiness checks. " +
 			"The drill changes nothing",
 		5 * time.Minute,
 		false,

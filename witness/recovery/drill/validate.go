@@ -158,8 +158,8 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		if plan != nil && slices.ContainsFunc(plan.Steps, failsOverInDrill) {
 			s.addUnmetRequirement(v, path,
 				"a plan that does not power off a primary. "+
-					"The plan has a step with `kind: failover`, which would do so. Add `when: [failover]` to that "+
-					"step, so that drills skip it")
+					"The plan has a step with `kind: failover`, which would do so. "+
+					"Restrict that step to real failovers by adding `when: [failover]` to it")
 		}
 	case KindFenceTest:
 		clusterSpec := cfg.Cluster(s.Cluster)

@@ -155,9 +155,10 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "some clients could stay connected to the former primary. Quorate uses HAProxy's stats " +
-	"socket, which cannot close older sessions if HAProxy has been reloaded. Set `address` of the haproxy endpoint " +
-	"to HAProxy's master CLI. If HAProxy forwards to PgBouncer, you can add a pgbouncer endpoint instead. See " +
+const oldSessionsWarning = "some clients could stay connected to the former primary. Whenever HAProxy is " +
+	"reloaded, its open sessions stay in the old process. Quorate cannot close those through the stats " +
+	"socket. Under `endpoints` in Quorate's configuration, set `address` to HAProxy's master CLI. If " +
+	"HAProxy forwards to PgBouncer, adding a pgbouncer endpoint also solves this. See " +
 	"docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process

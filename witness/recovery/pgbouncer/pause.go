@@ -57,7 +57,7 @@ func (j *job) beginDrain(ctx context.Context) (string, error) {
 		return "", errors.Join(err, j.resumeAll(ctx))
 	}
 	if n := int(busy.Load()); n > 0 {
-		return fmt.Sprintf("has paused its clients, but the switchover will terminate %s",
+		return fmt.Sprintf("has paused its clients. The switchover will terminate %s",
 			textutil.FormatCount(n, "busy connection")), nil
 	}
 	return "has paused its clients", nil
@@ -90,7 +90,7 @@ func (j *job) pauseProcess(ctx context.Context, p *process) (busy int, err error
 	for i, db := range slices.DeleteFunc(databases, isPaused) {
 		if i >= len(p.spares) {
 			return 0, errors.New(
-				"the pause failed, because another PgBouncer console session has resumed database " + db["name"],
+				"the pause failed. Another PgBouncer console session has resumed database " + db["name"],
 			)
 		}
 		commands.Go(func() {

@@ -241,7 +241,7 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
 			text = fmt.Sprintf("has resumed its clients. Connect through PgBouncer to check that they reach the "+
-				"primary %s. Quorate tried, but %v",
+				"primary %s. Quorate could not confirm this, because %v",
 				j.step.Primary.Member, err)
 			continue
 		}

@@ -88,7 +88,8 @@ func (j *job) runCheck(ctx context.Context) {
 	}
 	lag := members.standbyLag(target)
 	if lag.IneligibleReason == "" && target.Err != nil {
-		lag.IneligibleReason = textutil.TruncateDetail("its PostgreSQL server is not responding: " + target.Err.Error())
+		lag.IneligibleReason = textutil.TruncateDetail("its PostgreSQL server is not responding. Error: " +
+			target.Err.Error())
 	}
 	j.targetLag = &lag // Through this pointer, the outcome also gets the update below.
 	if lag.IneligibleReason != "" {
@@ -140,7 +141,7 @@ func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server
 				"is on. Turn it off on that member", standby.Member)
 	}
 	if risks := slotsAtRisk(primary, standby); len(risks) > 0 {
-		j.addFinding(ruleSlots, failVerdict, "logical replication failover slots are not ready on %s: %s",
+		j.addFinding(ruleSlots, failVerdict, "logical replication failover slots are not ready on %s. Details: %s",
 			standby.Member, textutil.JoinFirst(risks, 5))
 	}
 	// The standby has a restore_command, which fetches WAL from the archive.

@@ -65,7 +65,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	for _, name := range d.tables {
 		if !strings.Contains(name, ".") {
 			errs = append(errs,
-				fmt.Errorf("%q in the setting `tables` must include the schema, such as public.%[1]s", name))
+				fmt.Errorf("%q in `tables` must include the schema, such as public.%[1]s", name))
 		}
 	}
 	d.login.TLS, err = clienttls.Parse(settings)

@@ -70,7 +70,8 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	for _, name := range textutil.SortedKeys(divergences) {
 		if pending[name] == nil {
 			j.addSummaryFinding(ruleDiverged, health.Wait,
-				"%s has rejoined, and its diverged data was discarded. Before it rejoined, %s",
+				"%s has rejoined, but any writes that existed only there were discarded. They may include "+
+					"committed transactions. Before it rejoined, %s",
 				name, divergences[name])
 		}
 	}

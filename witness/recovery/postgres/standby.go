@@ -65,7 +65,7 @@ func (v *survey) standbyLag(s *server) recovery.StandbyLag {
 		// This witness cannot reach the standby, but the primary can.
 		position = connection.Flushed
 	case s.Err != nil:
-		out.IneligibleReason = "its PostgreSQL server is not responding: " + s.Err.Error()
+		out.IneligibleReason = "its PostgreSQL server is not responding. Error: " + s.Err.Error()
 	case !s.Standby:
 		out.IneligibleReason = "it is running as a primary instead of a replica"
 	default:

@@ -101,7 +101,8 @@ func (j *job) verifyTables(ctx context.Context, v *survey, checksums bool) {
 				current.Name, formatTableStats(current))
 			verified++
 		case i >= 0 && wasDrained:
-			j.addFinding(ruleTables, health.No, "table %s changed from %s to %s although clients were drained. "+
+			j.addFinding(ruleTables, health.No, "table %s changed although clients were drained. It had %s, "+
+				"and now has %s. "+
 				"Either data was lost, or a client bypassed the drain and wrote to the table",
 				current.Name, formatTableStats(before[i]), formatTableStats(current))
 		default:
@@ -110,7 +111,11 @@ func (j *job) verifyTables(ctx context.Context, v *survey, checksums bool) {
 	}
 	if len(j.tables) > 0 {
 		total := textutil.FormatCount(len(j.tables), "table")
-		j.summary = append(j.summary, fmt.Sprintf("%d of %s verified as unchanged", verified, total))
+		text := fmt.Sprintf("%d of %s verified as unchanged", verified, total)
+		if verified < len(j.tables) {
+			text += ". The rest have changed or could not be compared"
+		}
+		j.summary = append(j.summary, text)
 	}
 }
 

@@ -32,8 +32,8 @@ var methods = []Method{
 		Figure: "Unobserved time",
 		Method: "Time counts as observed only while a majority of the witnesses are testing the service. " +
 			"The time before the service and its endpoints were configured is unobserved. " +
-			"While the witnesses have no quorum, the service does not count " +
-			"as available, even if writes succeed. To decide whether an availability target was met, all unobserved " +
+			"While the witnesses have no quorum, time with successful test writes also counts as unobserved. " +
+			"To decide whether an availability target was met, all unobserved " +
 			"time is counted as downtime.",
 		Resolution: "If an endpoint is reconfigured or most witnesses stop, up to 35 seconds of test results are " +
 			"lost. That time counts as unobserved.",

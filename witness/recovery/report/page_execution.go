@@ -97,7 +97,7 @@ func describeMode(mode, kind string) string {
 	case recovery.ModeFailover:
 		return "real failover, requested by an operator"
 	}
-	return "real, follow-up to a failover or switchover that was not started by a plan"
+	return "real, run after the primary had changed outside a plan"
 }
 
 // describeRepeatedFailure states whether both this run and the previous one have failed. It ignores
@@ -194,7 +194,7 @@ func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
 		text = compareWithObjective(m.RecoveryTime, rto, m.RecoveryTime > rto, m.Caveat == "")
 	}
 	if m.Caveat != "" {
-		return "at least " + text + ", because " + m.Caveat
+		return "at least " + text + ". The outage may have been longer, because " + m.Caveat
 	}
 	return text
 }
@@ -215,8 +215,11 @@ func describeDataLoss(loss *recovery.Loss, rpo *time.Duration) string {
 			text += ", at most " + formatDuration(loss.UpperBound)
 		}
 	}
-	return fmt.Sprintf("%s; %s lost, %d with unknown outcome",
-		text, textutil.FormatCount(int(loss.Transactions), "transaction"), loss.InDoubt)
+	text += "; " + textutil.FormatCount(int(loss.Transactions), "test transaction") + " lost"
+	if loss.InDoubt > 0 {
+		text += fmt.Sprintf(", not counting %d that the server never acknowledged", loss.InDoubt)
+	}
+	return text
 }
 
 // addMeasurements adds the recovery time and data loss that each step measured, and a table of the
@@ -232,11 +235,11 @@ func (p *page) addMeasurements(e *recovery.Execution) {
 		loss := describeDataLoss(m.Loss, target.RPO)
 		var phases []string
 		for _, phase := range m.Phases {
-			text := phase.Name + " " + formatDuration(phase.At.Abs())
+			sign := "+"
 			if phase.At < 0 {
-				text += " before the last write"
+				sign = "-"
 			}
-			phases = append(phases, text)
+			phases = append(phases, phase.Name+" at "+sign+formatDuration(phase.At.Abs()))
 		}
 		rows = append(rows, []string{s.ID, describeRecoveryTime(m, target.RTO), loss, strings.Join(phases, ", ")})
 		method := []string{m.Witness, formatDuration(m.Resolution), m.Method}
@@ -244,7 +247,7 @@ func (p *page) addMeasurements(e *recovery.Execution) {
 			methods = append(methods, method)
 		}
 	}
-	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Timeline (relative to the last write before the outage)", rows,
+	p.addTable("Step|Recovery time (RTO)|Data loss (RPO)|Timeline (0 is the last write before the outage)", rows,
 		"RTO and RPO were not measured. Quorate's test client did not observe a switchover or failover in this "+
 			"execution.")
 	p.addTable("Measured from witness|Resolution|Method", methods, "")

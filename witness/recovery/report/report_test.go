@@ -128,7 +128,8 @@ func TestPage(t *testing.T) {
 	signed, page := r.issueReport(t, report.Options{Execution: r.executionID})
 	must.Contain(t, string(page), "<b>FAILED.</b> cluster demo was unavailable for 1.5s, which exceeds its RTO of 1s",
 		"Automated steps took 2.00 s, and waiting for operators took 41.00 s", "paused the execution for 1.00 s",
-		"bmc is also a fence device of h2", ">primary</text>", "2 transactions lost", "No operator has signed off")
+		"bmc is also a fence device of h2", ">primary</text>", "2 test transactions lost", "No operator has "+
+			"signed off")
 	must.Equal(t, bytes.Count(page, []byte("</script>"))+bytes.Count(page, []byte("<img")), 1, "foreign text is markup")
 	for name, file := range map[string][]byte{"r.html": page, "r.json": signed.JSON()} {
 		verification := must.Get(report.Verify(file, r.trusted))(t)

@@ -99,8 +99,8 @@ func (r *Runner) endDrainsWithoutLeader(ctx context.Context, v witness.View) {
 			r.endedDrains[key] = true
 			input := v.State.StepInput(e, s, s.Started)
 			r.wg.Loop(ctx, func() {
-				r.endDrain(ctx, input, "unblocking the clients that a recovery plan has drained. "+
-					"The plan cannot continue while the witnesses have no Raft leader")
+				r.endDrain(ctx, input, "resuming the client traffic that a recovery plan has paused. The plan "+
+					"cannot continue while the witnesses have no Raft leader")
 			})
 		}
 	}
@@ -118,8 +118,11 @@ func (r *Runner) endDrainIfUnwanted(ctx context.Context, input recovery.StepInpu
 	isUpToDate := retryUntilSuccess(barrierCtx, r.Node.Barrier)
 	isWanted := isUpToDate && isDrainWanted(r.Node.State(), input.Step.Endpoint)
 	if !isWanted && ctx.Err() == nil {
-		r.endDrain(ctx, input, "unblocking the clients that a recovery plan has drained. "+
-			"The plan no longer needs the drain, or the Raft leader is unreachable")
+		reason := "The plan no longer needs the pause"
+		if !isUpToDate {
+			reason = "This witness could not get the current state of the plan from the Raft leader"
+		}
+		r.endDrain(ctx, input, "resuming the client traffic that a recovery plan has paused. "+reason)
 	}
 }
 
@@ -146,6 +149,6 @@ func (r *Runner) endDrain(ctx context.Context, input recovery.StepInput, logMess
 	ctx, cancel := context.WithTimeout(ctx, endDrainTimeout)
 	defer cancel()
 	outcome := r.runStep(ctx, input)
-	r.Log.Warn(logMessage, "execution", input.Execution, "endpoint", input.Step.Endpoint, "ended", outcome.OK,
+	r.Log.Warn(logMessage, "execution", input.Execution, "endpoint", input.Step.Endpoint, "resumed", outcome.OK,
 		"outcome", outcome.Text)
 }

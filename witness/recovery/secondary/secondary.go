@@ -52,7 +52,7 @@ func (c Check) RunStep(ctx context.Context, input recovery.StepInput) recovery.O
 			lastOldAnswer = r.lastOldAnswer
 		}
 	}
-	text := strings.Join(texts, "; ")
+	text := strings.Join(texts, ". ")
 	if slices.ContainsFunc(results, func(r result) bool { return r.isStale }) {
 		return recovery.Outcome{Text: "not all DNS secondaries serve the lowered TTL. " +
 			"Clients could cache the old primary's address for longer than planned. Details: " + text}
@@ -61,7 +61,7 @@ func (c Check) RunStep(ctx context.Context, input recovery.StepInput) recovery.O
 		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. A DNS " +
 			"secondary received the lowered TTL late. Raise the step's timeout"}
 	}
-	return recovery.Outcome{OK: true, Text: "the DNS TTL is lowered, and cached responses have expired; " + text}
+	return recovery.Outcome{OK: true, Text: "the DNS TTL is lowered, and cached responses have expired. " + text}
 }
 
 // result is what the queries to one secondary have shown.

@@ -67,9 +67,8 @@ func (c *Counter) RunStep(ctx context.Context, input recovery.StepInput) recover
 	}
 	if !slices.Contains(input.Step.Checks, recovery.CheckLoss) {
 		return recovery.Outcome{
-			Text: "nothing was verified, because the step's endpoint can check only for data loss. " +
-				"Add this value to the step's `checks`: " +
-				recovery.CheckLoss,
+			Text: "nothing was verified. For this type of database, Quorate can check only for data loss. Set " +
+				"`checks: [loss]` in the step",
 		}
 	}
 	outage, err := c.Measure(ctx, change)

@@ -44,11 +44,10 @@ func (c *Client) includeDrains(change PrimaryChange, o *Outage) {
 	}
 	o.RecoveryTime = until - from
 	if len(bypassed) > 0 {
-		o.Caveat = "Quorate's test client did not connect through endpoint " + strings.Join(bypassed, " and ")
+		o.Caveat = "Quorate's test client bypassed the proxy named " + strings.Join(bypassed, " and ")
 	}
 	if len(included) > 0 {
-		o.Method += fmt.Sprintf(". The recovery time includes the period in which the drain of endpoint %s blocked "+
-			"clients",
+		o.Method += fmt.Sprintf(". The recovery time includes the period in which the proxy named %s blocked clients",
 			strings.Join(included, " or "))
 		o.Phases = append(o.Phases, recovery.Phase{
 			Name: "clients resumed",

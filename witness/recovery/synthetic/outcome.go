@@ -32,32 +32,35 @@ func (o *Outage) Describe() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.IsLowerBound:
-		text += fmt.Sprintf(". The new primary has the last test transaction that witness %s wrote (number %d)",
+		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost (number %d survived)",
 			o.Witness, l.Survived)
 	case l.Transactions == 0:
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
 			l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf(". Lost %s written by %s. The test counter had reached %d on the old primary, but only "+
-			"%d on the new primary. The gap covers %s of writes",
-			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived,
-			FormatSeconds(l.Time))
+		text += fmt.Sprintf(". Lost %s written by %s over %s. Assume that application writes from that period "+
+			"were lost too",
+			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
-			text += fmt.Sprintf(". Across all clients, at least %d bytes of WAL and %d transaction IDs were lost",
+			text += fmt.Sprintf(". The total loss is at least %d bytes of WAL and %d transactions or subtransactions",
 				l.Bytes, l.XIDs)
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". For %d of the lost test transactions, "+
-			"the server warned at commit time that no replica had received them", o.LostUnreplicated)
+		text += fmt.Sprintf(". The server had warned at commit time that no replica had received %d of the "+
+			"lost test transactions", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",
 			o.Loss.InDoubt)
 	}
 	if o.Loss.IsLowerBound {
-		text += ". Other clients may have written to the old primary after the last test transaction, " +
-			"so the data loss is " + o.describeLoss()
+		text += ". The old primary may have accepted application writes after the last test transaction. The " +
+			"data loss is therefore " + o.describeLoss()
+	}
+	if o.Loss.Transactions > 0 {
+		text += fmt.Sprintf(". The test counter had reached %d on the old primary, but only %d on the new primary",
+			o.Loss.Confirmed, o.Loss.Survived)
 	}
 	return text
 }
@@ -117,8 +120,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("A synchronous standby had acknowledged %d of the lost transactions. "+
-			"This means that the wrong replica was promoted", o.LostSynchronous)
+		explanation = fmt.Sprintf("A synchronous standby had acknowledged %s, so the wrong replica was promoted",
+			textutil.FormatCount(int(o.LostSynchronous), "lost test transaction"))
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
 		explanation = "The loss occurred in a switchover, which should never lose data"
@@ -127,7 +130,7 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	}
 	text := fmt.Sprintf("committed data was lost. "+
 		"Preserve the data of the old primary %s, because it may have the only copy of the lost writes. %s. "+
-		"Measured: %s",
+		"Details: %s",
 		change.PreviousPrimary, explanation, o.Describe())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }

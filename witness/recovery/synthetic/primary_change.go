@@ -144,8 +144,8 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.No,
-				Text: fmt.Sprintf("the test from witness %s to %s failed, so RTO and RPO cannot be measured. "+
-					"Test result: %v",
+				Text: fmt.Sprintf("RTO and RPO cannot be measured. Quorate's test client on %s cannot use %s. "+
+					"Error: %v",
 					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, errNotReady)),
 			}
 		}
@@ -181,10 +181,11 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 		switch {
 		case err == nil:
 			outage.Witness = c.Node.Name()
-			outage.Method = fmt.Sprintf("A test client on %s %s through %s every %s while the primary changes. "+
+			outage.Method = fmt.Sprintf("A test client on %s connects to %s. "+
+				"While the primary changes, it makes an attempt every %s. In each attempt, it %s. "+
 				"The recovery time starts at the client's last successful attempt before the outage. "+
 				"It ends at the first of %d consecutive successful attempts",
-				outage.Witness, c.Description, c.DescribeTarget(), FastInterval, steadyWrites)
+				outage.Witness, c.DescribeTarget(), FastInterval, c.Description, steadyWrites)
 			latest := LastPrimaryChange(c.Node.State(), recovery.StepInput{Execution: change.Execution.ID}, c.Cluster)
 			if latest.Transition != nil {
 				outage.Transition = latest.Transition.ID

@@ -64,7 +64,8 @@ func ParseSettings(settings map[string]string, own ...string) (Settings, error) 
 			if s.Port = parsePort(text); s.Port == 0 {
 				problem = "is not a number from 1 to 65535"
 			} else if s.Address != "" {
-				problem = "cannot be combined with `address`, which already includes a port. Remove the `port` setting"
+				problem = "cannot be combined with `address`. The address already includes a port. Remove the " +
+					"`port` setting"
 			}
 		case "interval", "timeout":
 			d, err := time.ParseDuration(text)

@@ -28,7 +28,7 @@ import (
 type Client struct {
 	Token          string // Token is a bearer token (RFC 6750).
 	User, Password string // User and Password are for basic authentication (RFC 7617).
-	// Secret is the signing secret of Standard Webhooks: whsec_ followed by a key in base64.
+	// Secret is the signing secret of Standard Webhooks: whsec_ plus a base64 key.
 	Secret string
 	TLS    *tls.Config
 
@@ -50,13 +50,14 @@ func (c *Client) Configure(errs *options.Errors, dial drain.Dial, settings map[s
 	fields["spki_sha256"] = &trust.SPKISHA256
 	errs.Parse(settings, fields)
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
-		errs.Add("token: the value contains a line break or another character that is not allowed in an HTTP header")
+		errs.Add("token: the value is not valid in an HTTP header. Remove line breaks and other characters " +
+			"that are not printable ASCII")
 	}
 	// A secret that is still encrypted cannot be parsed.
 	if c.Secret != "" && !entry.IsSealed(c.Secret) {
 		var err error
 		if c.signer, err = standardwebhooks.NewWebhook(c.Secret); err != nil {
-			errs.Add("secret: the value must be the prefix whsec_ followed by a key in base64. " +
+			errs.Add("secret: the value must be the prefix whsec_ plus a base64 key. " +
 				"To create a secret, run `echo whsec_$(openssl rand -base64 32)`")
 		}
 	}

@@ -41,7 +41,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 		d.confirmURL = ParseURL(errs, "confirm_url", confirmAddress)
 		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
 			errs.Add(
-				"confirm_url: this URL must have the same scheme, host and port as the setting `url`. " +
+				"confirm_url: use the same scheme, host and port as in `url`. " +
 					"Otherwise the webhook's token would be sent to a different server",
 			)
 		}
@@ -92,7 +92,7 @@ func (d *Driver) RunStep(ctx context.Context, input recovery.StepInput) recovery
 				"Cause: " + err.Error(),
 		}
 	}
-	return recovery.Outcome{OK: true, Text: response + ", and the webhook's `confirm_url` has confirmed that the " +
+	return recovery.Outcome{OK: true, Text: response + ". The webhook's `confirm_url` has confirmed that the " +
 		"action took effect"}
 }
 

@@ -111,7 +111,8 @@ func (s *anycastServer) watchAddress(ctx context.Context, address netip.Addr, st
 				err = *listenError
 			}
 			problem := fmt.Sprintf("This witness does not answer DNS queries on %s. "+
-				"BGP announces this anycast address only while DNS works. Check that its DNS server has started, "+
+				"BGP announces this anycast address only while DNS works. Check that the witness's DNS server has "+
+				"started, "+
 				"that its loopback interface has that address, and that no firewall or other DNS server blocks the "+
 				"port.\nLast error: %v", address, err)
 			status.problem.Store(&problem)

@@ -116,8 +116,9 @@ func (m *Monitor) runCheck(ctx context.Context, v witness.View, address netip.Ad
 		if isSilent && !check.hasConnected && mayLackRoute(v, m.Node.Name(), address) {
 			result.Result = api.AddressUnknown
 			result.Failure = ""
-			result.Text = "the check is inconclusive. The address does not respond, but the witness may simply have " +
-				"no route to it. Quorate announces the route to no BGP router at the witness's site"
+			result.Text = "the check is inconclusive. The address does not respond to this witness, but may " +
+				"work for clients. No BGP router is configured for the witness's site, so the witness may " +
+				"have no route to the address"
 		}
 		check.result = checkResult{result, t}
 		check.startedAt = startedAt

@@ -104,7 +104,7 @@ func (e *evaluation) evaluateSpeakers() {
 	if len(e.failedSpeakers) == 0 {
 		return
 	}
-	c := alert.NewCondition(alert.BGPSpeakerDown, "", "the BGP speaker has a problem on %s. Cause: %s",
+	c := alert.NewCondition(alert.BGPSpeakerDown, "", "the BGP speaker has a problem on %s. Details: %s",
 		strings.Join(e.failedSpeakers, ", "), cause)
 	c.Witness = e.failedSpeakers[0]
 	e.add(c)

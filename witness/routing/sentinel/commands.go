@@ -81,7 +81,7 @@ var commands = map[string]command{
 	"sentinel|config":      refusedConfigCommand,
 	"sentinel|flushconfig": refusedConfigCommand,
 	"sentinel|debug":       refusedConfigCommand,
-	"acl": refusedCommand("let a client use this port without ACL commands",
+	"acl": refusedCommand("give a client access to this port",
 		"witnessctl access grant NAME viewer"),
 	"client|kill":  refusedCommand("revoke a client's access", "witnessctl access revoke NAME viewer"),
 	"client|pause": refusedCommand("move the primary", "witnessctl switchover CLUSTER"),

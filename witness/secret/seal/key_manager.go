@@ -133,7 +133,7 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 			}
 			text, err := wrapDataKey(dataKey, public)
 			if err != nil {
-				return nil, fmt.Errorf("cannot send witness %s the encryption key for secrets: %w", name, err)
+				return nil, fmt.Errorf("cannot send witness %s the encryption key for secrets. Cause: %w", name, err)
 			}
 			return secret.AddWrappedKey{Version: sealed.Version, Node: name, PublicKey: public, Key: text}, nil
 		}
@@ -173,7 +173,7 @@ func (k *KeyManager) newDataKeyCommand(s *witness.State, by string) (entry.Comma
 		}
 		text, err := wrapDataKey(&dataKey, public)
 		if err != nil {
-			return nil, fmt.Errorf("cannot send witness %s the encryption key for secrets: %w", name, err)
+			return nil, fmt.Errorf("cannot send witness %s the encryption key for secrets. Cause: %w", name, err)
 		}
 		out.Wrapped = append(out.Wrapped, secret.WrappedKey{Node: name, Key: text})
 	}

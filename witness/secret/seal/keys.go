@@ -72,7 +72,7 @@ func createKeyPair(path string) (*keyPair, error) {
 	text := base64.StdEncoding.EncodeToString(p.private[:]) + "\n"
 	// The write is atomic, because a partial key would lock the witness out.
 	if err := atomicfile.Write(path, []byte(text), 0o600); err != nil {
-		return nil, fmt.Errorf("cannot write the private key of this witness: %w", err)
+		return nil, fmt.Errorf("cannot write the private key of this witness. Cause: %w", err)
 	}
 	return p, nil
 }

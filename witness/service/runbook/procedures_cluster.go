@@ -70,8 +70,8 @@ func (p *clusterProcedures) addBlockedFailover() {
 	if p.spec.AcceptsEvidence(host.EvidenceOperator) {
 		p.addConfirmOffSteps()
 	} else {
-		p.addStep("To unblock the failover, repair a fence device or the failed host. " +
-			"This cluster does not accept a manual confirmation that a host is off.")
+		p.addStep("If no fence device can be repaired, repair the failed host itself. This cluster does not " +
+			"accept a manual confirmation that a host is off.")
 	}
 	p.addVerification()
 }
@@ -150,7 +150,11 @@ func (p *clusterProcedures) addForcedFailover() {
 	p.addSubsection("Cluster %s: force a failover", p.spec.Name)
 	p.addText("Use this procedure if clients cannot use the primary, but no automatic failover starts.")
 	p.addSharedHostWarnings()
-	p.addDangerousStep("Run the command below that fits your case. It powers off the host of the primary, so that "+
+	text := "Force the failover. "
+	if len(commands) > 1 {
+		text += "Run only the one command below that fits your case. "
+	}
+	p.addDangerousStep(text+"The command powers off the host of the primary, so that "+
 		"another member takes over."+p.approvalNote(),
 		"Continue only if a switchover is impossible or has failed, and another member is ready to take over. "+
 			"The command cuts the power without a clean shutdown. "+
@@ -235,10 +239,11 @@ func (p *clusterProcedures) addRollback() {
 	p.addSubsection("Cluster %s: return to the former primary", p.spec.Name)
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
-		p.addText("After an automatic failover, the witnesses may power the old primary's host on again. The old " +
-			"primary can then discard the writes that never reached the new primary. To preserve those writes, " +
-			"keep the host off. The witnesses do not power on a host that an operator has fenced. " +
-			"So fence the host yourself before you repair it, even if it is already off. For the command, see the " +
+		p.addText("Before you repair the old primary's host, decide whether you need the writes that never " +
+			"reached the new primary. After an automatic failover, the witnesses may power that host on, " +
+			"which can discard those writes. If you need them, fence the host manually now, even if it is " +
+			"already off. The witnesses do not power on a host that an operator has fenced. For the " +
+			"command, see the " +
 			"section \"fence off\" in docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +

@@ -57,10 +57,11 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 	if isGenerated || hasStep(recovery.ModePlanned, func(*recovery.StepSpec) bool { return true }) {
 		precondition := ""
 		if hasStep(recovery.ModePlanned, (*recovery.StepSpec).MayPowerOff) {
-			precondition = "Continue only if you have read the plan's steps. " + powersOff
+			precondition = "Continue only if you have read the plan's steps. They can fence hosts even if " +
+				"the primaries are healthy. " + powersOff
 		}
 		b.addDangerousStep(
-			"If the primaries are running, start the plan. It shows its steps and asks for confirmation.",
+			"For a planned move of running primaries, start the plan. It shows its steps and asks for confirmation.",
 			precondition, b.planCommands(plan, "--reason", "planned recovery")...)
 	}
 	canFailOver := hasStep(recovery.ModeFailover, (*recovery.StepSpec).MayPowerOff)

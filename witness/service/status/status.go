@@ -155,5 +155,5 @@ func (e *Evaluator) assessThirdParty(c service.Component) Assessment {
 	case "failing":
 		return assess(Status(health.Down), "the health check fails on most witnesses")
 	}
-	return assess(Unknown, "the status is unknown, because too few witnesses have a recent result for the health check")
+	return assess(Unknown, "the status is unknown. Too few witnesses have a recent result for the health check")
 }

@@ -120,7 +120,7 @@ func (i *Impact) applyProviderRTO(rto time.Duration) {
 	default:
 		i.outage = outage{seconds: rto.Seconds()}
 		i.Seconds = rto.Seconds()
-		i.Reason += ". The prediction assumes that its provider restores it within its RTO"
+		i.Reason += ". The third party is assumed to recover within its own configured RTO"
 	}
 }
 
@@ -196,8 +196,8 @@ func (s *Scenario) addHostDependencies(impact *Impact, c *cluster.Cluster) {
 	if worst.Outcome == forecast.OutcomeStops && hasWorkingHost {
 		worst.Outcome = forecast.OutcomeUnknown
 		worst.Cause = CauseUnknownHost
-		worst.Reason += ". The effect on " + c.Name + " depends on whether the primary runs on one of the affected " +
-			"hosts"
+		worst.Reason += ". Only some hosts of " + c.Name + " have this dependency. The cluster stops if its " +
+			"primary runs on one of them"
 		worst.outage = outage{end: endsInUnknownTime}
 	}
 	impact.addDependency(&worst)

@@ -53,12 +53,12 @@ func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose fu
 		// All keys of a zone are removed together, so one query is enough.
 		polledForRemoval[k.Zone] = awaitsDSRemoval
 		if err := z.pollParent(ctx, v.State, k, propose); err != nil && ctx.Err() == nil {
-			message := "cannot confirm yet that the parent zone has published the DS record of a DNSSEC key"
+			message := "cannot confirm that the parent zone has published the DS record of a DNSSEC key"
 			if k.Stage == zone.KeyEnding || k.Stage == zone.KeyLeaving {
-				message = "cannot confirm yet that the parent zone has removed the DS record of a DNSSEC key"
+				message = "cannot confirm that the parent zone has removed the DS record of a DNSSEC key"
 			}
 			z.Log.Info(message,
-				"zone", k.Zone, "key", k.ID, "stage", k.Stage, "reason", err)
+				"zone", k.Zone, "key_id", k.ID, "reason", err, "stage", k.Stage)
 		}
 	}
 }
@@ -115,7 +115,8 @@ func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 	view, err := new(view.Builder).View(s)
 	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })
 	if at < 0 {
-		return 0, errors.Join(fmt.Errorf("this witness does not serve zone %s", zone), err)
+		return 0, errors.Join(fmt.Errorf("the DNSSEC change is on hold until this witness can load zone %s",
+			zone), err)
 	}
 	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
 	for set := range view.Zones[at].RRsets() {

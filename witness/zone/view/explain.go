@@ -44,8 +44,8 @@ func RecordSource(s *witness.State, step *dnsfailover.TraceStep) string {
 	case i < 0:
 		return step.Source
 	case len(dynamic[i].Values) < len(step.Static.Values):
-		return step.Source + ", plus values added by a dynamic update " +
-			"(`witnessctl events` shows which TSIG key was used)"
+		return step.Source + ", plus values added by a dynamic update. `witnessctl events` shows which TSIG " +
+			"key was used"
 	}
 	return strings.Replace(step.Source, "a static record from the configuration",
 		"added by a dynamic update (`witnessctl events` shows which TSIG key was used)", 1)

@@ -67,7 +67,7 @@ func (l *loop) observeProcess(queryErr error) observation {
 	dialErr, isSyscall := errors.AsType[*os.SyscallError](queryErr)
 	hasNoSocket := isSyscall && (errors.Is(dialErr, syscall.ENOENT) || errors.Is(dialErr, syscall.ECONNREFUSED))
 	if !hasNoSocket {
-		return unknownBecause("the agent cannot query the server: " + queryErr.Error())
+		return unknownBecause("the agent cannot query the server. Cause: " + queryErr.Error())
 	}
 	if isRunning, err := l.config.hasServerProcess(); err != nil {
 		return unknownBecause("the agent cannot tell whether the server is running: " + err.Error())
@@ -106,8 +106,9 @@ func (c Config) readSavedPosition() (saved []string, err error) {
 	return saved, nil
 }
 
-var errPeerIsBehind = errors.New("the server was not started, because it has writes that the other node lacks. " +
-	"That node may have been bootstrapped manually. Back up both data directories before you start or stop a server")
+var errPeerIsBehind = errors.New("the server was not started, because rejoining would erase writes that the other " +
+	"node lacks. The other node may have been bootstrapped manually. Back up both data directories before you start " +
+	"or stop a server. Then decide which node's data to keep")
 
 // lacksOwnWrites reports whether the other node formed its component before the last commit of this
 // stopped node. Joining that component would discard acknowledged writes.

@@ -55,7 +55,7 @@ func (c Config) readOptionFiles(ctx context.Context) (values, error) {
 	defer cancel()
 	out, err := runCommand(ctx, append(c.withDefaultsFile("my_print_defaults"), "--mysqld"))
 	if err != nil {
-		return nil, fmt.Errorf("the server's option files cannot be read: %w", err)
+		return nil, fmt.Errorf("the server's option files cannot be read. Cause: %w", err)
 	}
 	return parseOptionFiles(out), nil
 }
@@ -96,7 +96,7 @@ func checkOptionFiles(file values) (unsafe []string) {
 			"Add pc.recovery=false to wsrep_provider_options in the option files. No restart is needed")
 	}
 	if isOn(provider[ignoreSplitBrain]) {
-		unsafe = append(unsafe, "both nodes could keep accepting writes after a partition. "+
+		unsafe = append(unsafe, "with pc.ignore_sb, both nodes could keep accepting writes after a partition. "+
 			"Remove pc.ignore_sb from the option files")
 	}
 	if parsePeriod(configuredTimeout(file)) < minSuspectTimeout {
@@ -164,7 +164,7 @@ func (n *Node) Preflight(ctx context.Context) (problems []string, err error) {
 	server, err := queryValues(ctx, n.local, variablesQuery, statusQuery,
 		"SELECT 'agent', IS_USED_LOCK('quorate-galera')")
 	if err != nil {
-		return problems, errors.Join(fileErr, fmt.Errorf("the server cannot be queried: %w", err))
+		return problems, errors.Join(fileErr, fmt.Errorf("the server cannot be queried. Cause: %w", err))
 	}
 	seen := interpretServer(server)
 	if isOn(seen.provider[ignoreSplitBrain]) && server["agent"] == "" { // An agent manages this option.

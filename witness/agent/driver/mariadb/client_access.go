@@ -225,8 +225,14 @@ func (g *clientAccess) recordResult(err error) {
 		g.failure.Store(nil)
 		return
 	}
-	g.failure.Store(new(err.Error()))
+	text := err.Error()
+	if !errors.As(err, new(notSocketError)) {
+		text += blockingAdvice
+	}
+	g.failure.Store(&text)
 }
+
+const blockingAdvice = ". Check that the agent runs as root, on a kernel with nftables"
 
 // checkCanBlockClients returns an error if the agent cannot block clients on this machine: the last
 // attempt failed, nftables is unavailable, or the rules would not apply to the server's network.
@@ -236,16 +242,28 @@ func (s *server) checkCanBlockClients() error {
 		return errors.New(*failure)
 	}
 	if _, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet); err != nil {
-		return fmt.Errorf("nftables is unavailable (%w)", err)
+		return fmt.Errorf("nftables is unavailable (%w)%s", err, blockingAdvice)
 	}
 	if pid, _ := s.findPID(); pid != 0 { // Status reports the error.
 		own, _ := os.Readlink("/proc/self/ns/net")
 		if theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid)); err == nil && theirs != own {
-			return errors.New("the server and the agent run in different network namespaces")
+			return errors.New("the server and the agent run in different network namespaces. Run the agent in " +
+				"MariaDB's namespace")
 		}
 	}
 	return nil
 }
+
+// notSocketError is the path of a file whose mode the agent refuses to change. It counts as
+// [fs.ErrPermission].
+type notSocketError string
+
+func (e notSocketError) Error() string {
+	return string(e) + " is not a socket, and may be a symbolic link. " +
+		"Set `socket` in agent.yaml to the socket's real path"
+}
+
+func (notSocketError) Unwrap() error { return fs.ErrPermission }
 
 // setSocketMode changes the permissions of a Unix socket. It does not follow a symbolic link,
 // because the directory belongs to the server's user, who could point the link at any file.
@@ -260,8 +278,7 @@ func setSocketMode(path string, mode fs.FileMode) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("%s is a symbolic link or another file that is not a socket, so the agent does not "+
-			"restrict it (%w). Set `socket` in agent.yaml to the socket's real path", path, fs.ErrPermission)
+		return notSocketError(path)
 	}
 	return os.Chmod(fmt.Sprint("/proc/self/fd/", f.Fd()), mode)
 }

@@ -141,9 +141,9 @@ func (s *server) startUnlessDiverged(
 	// both agree on whether tables existed before the first GTID.
 	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
 	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
-		return "", s.recordFollowError("This member has no GTID position, and may be missing data. Replication was " +
-			"not started, because the primary " + holder.Member + " may have older data without GTIDs, which cannot " +
-			"be replicated" +
+		return "", s.recordFollowError("Replication was not started, because this member has no GTID position. It " +
+			"may lack data that the primary " + holder.Member + " stored without GTIDs, and replication cannot copy " +
+			"such data" +
 			rebuildAdvice)
 	}
 	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),

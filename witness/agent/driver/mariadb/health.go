@@ -148,7 +148,7 @@ func (s *server) checkCommit(st serverState) error {
 		return statusError(fmt.Sprintf("A test commit has not finished within %s. Check the server's storage",
 			commitTimeout))
 	case probe.failure != "":
-		return statusError("A test commit in mysql.quorate_probe failed: " + probe.failure)
+		return statusError("A test commit in mysql.quorate_probe failed. Details: " + probe.failure)
 	}
 	return nil
 }
@@ -197,10 +197,10 @@ func (s *server) checkListening(ctx context.Context, st serverState, saved saved
 		if cause == nil {
 			continue
 		}
-		problem := fmt.Sprintf("Clients cannot reach the server at %s (%s). This member's server has bind_address=%s "+
-			"and port=%s. Correct the server's option file, the firewall, or the member's address and port in the "+
-			"Quorate configuration",
-			address, cause, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"])
+		problem := fmt.Sprintf("Clients cannot reach the server at %s. This member's server has bind_address=%s and "+
+			"port=%s. Correct the server's option file, the firewall, or the member's address and port in the "+
+			"Quorate configuration. Cause: %s",
+			address, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"], cause)
 		if i == 0 {
 			return nil, statusError(problem)
 		}

@@ -95,8 +95,7 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	if blockErr != nil {
 		warnings = append(warnings,
 			"Privileged users can write to this server while it is a replica, despite read_only. The agent cannot "+
-				"block their connections: "+blockErr.Error()+". Blocking works only if the agent runs as root, in "+
-				"MariaDB's network namespace, on a kernel with nftables")
+				"block their connections. Cause: "+blockErr.Error())
 	}
 	if blockErr == nil && len(s.replicaClients) == 0 {
 		return warnings, nil

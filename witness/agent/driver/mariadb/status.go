@@ -244,7 +244,8 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 	restarted := !st.hasReplicated(saved) || startedInEarlierProcess
 	switch {
 	case !st.isSQLThreadRunning() && st.slaveStatus["Last_SQL_Error"] != "":
-		return statusError("The replica cannot apply the changes that it received: " + st.slaveStatus["Last_SQL_Error"])
+		return statusError("The replica cannot apply the changes that it received. " +
+			"Last_SQL_Error: " + st.slaveStatus["Last_SQL_Error"])
 	case !st.usesGTID():
 		return statusError("The replica's position is unknown, because it replicates without GTIDs. " +
 			"The agent switches it to GTIDs " +

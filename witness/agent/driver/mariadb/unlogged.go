@@ -120,7 +120,7 @@ func (s *server) recordUnlogged(ctx context.Context, st serverState, table strin
 			saved.BinlogGapReason = reason
 			saved.MarkerCreated = false
 		} else if saved.SkipReason == "" && st.slaveStatus != nil {
-			saved.SkipReason = "This member's data may differ from the primary's because " + reason
+			saved.SkipReason = "This member's data may differ from the primary's. Cause: " + reason
 		}
 	})
 }

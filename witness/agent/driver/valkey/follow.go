@@ -112,12 +112,13 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("replication is waiting for a snapshot of local writes that the primary %s may "+
-				"lack. The snapshot is not saved yet: %w. If this persists, fix the cause. "+
-				"To skip the snapshot and lose those writes, set `discard_diverged_data: true` in agent.yaml",
+			return "", fmt.Errorf("this member may have writes that the primary %s lacks. Replication would erase "+
+				"them, so it starts only after the agent has saved a snapshot. If this persists, find out why the "+
+				"snapshot is not saved. To skip it and lose those writes, set `discard_diverged_data: true` in "+
+				"agent.yaml. Snapshot status: %w",
 				holder.Member, err)
 		}
-		lost += ". The replica's previous data is saved in " + file
+		lost += ". The member's previous data is saved in " + file
 	}
 	// On a primary at maxclients, this frees a connection for the replication link.
 	s.disconnectPeers()
@@ -135,9 +136,9 @@ func (s *server) switchSource(
 // describeOwnWrites describes the loss of a replica that may have writes of its own. byOffset is the
 // result of describeLoss. The loss is certain only if the offsets show it too.
 func describeOwnWrites(byOffset string, diverged divergence) string {
-	const writes = "writes that were made only on the replica"
+	const writes = "writes that were made only on the member"
 	if byOffset == "" || strings.HasPrefix(byOffset, api.PossibleLossPrefix) {
-		return api.PossibleLossPrefix + writes + ". Such writes may exist, because " + diverged.reason
+		return api.PossibleLossPrefix + writes + ". Reason: " + diverged.reason
 	}
 	return byOffset + ". This may include " + writes + ", because " + diverged.reason
 }
@@ -310,15 +311,15 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall keys. The replica's data (position %s) has no replication history in common with "+
+		return fmt.Sprintf("%sall keys. The member's data (position %s) has no replication history in common with "+
 			"the primary %s", api.PossibleLossPrefix, own, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
 		return api.PossibleLossPrefix + split +
-			". The replica has restarted, so the agent cannot tell whether there were any such writes"
+			". The member that may have had such writes has restarted, so its agent cannot check"
 	}
-	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the replica has restarted",
+	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the member has restarted",
 		split, own[common.history]-common.offset)
 }
 

@@ -242,7 +242,7 @@ func (s *server) testWrite(ctx context.Context, st *serverState, findings *repor
 	case hasCode(reply, "MISCONF"):
 		findings.markIneligible(cannotPersist, reply)
 	default:
-		findings.markIneligible("the primary rejects writes (%v)", reply)
+		findings.markIneligible("the primary rejects writes. The server replied to the agent's test write: %v", reply)
 	}
 	return nil
 }

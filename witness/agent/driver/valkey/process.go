@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "Make the server always start as a replica. " +
-		"To do so, add the placeholder `--replicaof 127.0.0.1 0` to its start command (see docs/guides/redis.md)"
+	startAdvice = "Make the server always start as a replica. To do so, add exactly `--replicaof 127.0.0.1 0` to its " +
+		"start command (see docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
@@ -50,7 +50,7 @@ func waitUntil(ctx context.Context, text string, done func() (bool, error)) erro
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s. The agent stopped waiting (%w)", text, ctx.Err())
+			return fmt.Errorf("%s (%w)", text, ctx.Err())
 		case <-time.After(pollInterval):
 		}
 	}

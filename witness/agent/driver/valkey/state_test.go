@@ -104,8 +104,8 @@ func TestDescribeLossAfterARestart(t *testing.T) {
 	primary := serverState{info: fields{"role": "master", "master_replid": strings.Repeat("c", 40)}}
 	for promotedAt, want := range map[uint64]string{
 		70:  "(at least 30 bytes)",
-		100: "cannot tell whether there were any such writes",
-		120: "cannot tell whether there were any such writes",
+		100: "has restarted, so its agent cannot check",
+		120: "has restarted, so its agent cannot check",
 	} {
 		got := restarted.describeLoss(primary, driver.Holder{Member: "b", Base: api.Position{history: promotedAt}})
 		if !strings.Contains(got, want) || strings.Contains(got, " 0 bytes") {

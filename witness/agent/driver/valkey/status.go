@@ -107,9 +107,9 @@ func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (dr
 	const problem = "the server restarted as a writable primary and may have lost its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
-		return driver.Status{}, fmt.Errorf("the agent must stop the server, because demoting it failed (%s). The "+
-			"demotion was needed because %s",
-			err.Error(), problem)
+		return driver.Status{}, fmt.Errorf("%s. The agent must now stop the server, because it could not be demoted. "+
+			"Cause: %s",
+			problem, err.Error())
 	}
 	return driver.Status{
 		Role:             driver.RolePrimary,

@@ -161,7 +161,7 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// Log each reason only once, because the attempt is repeated every half second.
 	if l.state != linkDraining && peer.lastFailure != reason {
 		peer.lastFailure = reason
-		c.logWarning("no connection to witness %s: %s", c.witnessName(l.witness), reason)
+		c.logWarning("no connection to witness %s. Reason: %s", c.witnessName(l.witness), reason)
 	}
 }
 
@@ -227,9 +227,8 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness cannot reserve "+
-			"the vote while this node connects to another witness. Check that it runs the same Quorate version as "+
-			"the agent",
+		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness does not "+
+			"support moving a session to another witness. Check that it runs the same Quorate version as the agent",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

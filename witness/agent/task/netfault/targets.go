@@ -150,7 +150,7 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		case f.delay == 0:
 			measured = append(measured, t.String())
 		case !responds:
-			return "", fmt.Errorf("the simulated network delay could not be measured, because %s stopped responding", t)
+			return "", fmt.Errorf("the simulated network delay could not be measured. Cause: %s stopped responding", t)
 		case is < f.delay || is-was < f.delay/2:
 			return "", fmt.Errorf("the simulated delay of %s had no effect. "+
 				"The round trip to %s was %s before and %s after. "+

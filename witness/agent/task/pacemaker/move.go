@@ -108,9 +108,9 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("the step reached the wrong host. Pacemaker calls this machine %s, and that node is "+
-			"not the target member %s. Check that `host` in this machine's agent.yaml names this machine. Then check "+
-			"the member's `node_id` in the Quorate configuration", move.localNode, task.Target.Member)
+		return move, fmt.Errorf("this host's Pacemaker node %s does not match the target member %s. Check that the "+
+			"member's `node_id` in the Quorate configuration is its corosync node ID. Also check `host` in this "+
+			"host's agent.yaml", move.localNode, task.Target.Member)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err
@@ -140,8 +140,8 @@ func (c *Config) ClearConstraints(ctx context.Context) error {
 	}
 	// Exit code 105 (CRM_EX_NOSUCH) means that no such constraint exists.
 	if err != nil && hook.ExitCode(err) != 105 {
-		return fmt.Errorf("cannot remove the temporary Pacemaker constraints whose IDs start with %s. They expire "+
-			"automatically after the step's timeout. Cause: %w",
+		return fmt.Errorf("the temporary Pacemaker constraints %s* were not removed. You can leave them, because "+
+			"they expire after the step's timeout. Cause: %w",
 			constraintIDPrefix, err)
 	}
 	return nil
@@ -207,7 +207,7 @@ func (c *Config) checkResourcesStay(ctx context.Context, cib, localNode string) 
 	}
 	if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
 		//nolint:staticcheck // The message starts with a proper name.
-		return fmt.Errorf("Pacemaker would not keep %s on %s after the move, because it prefers another node. Set "+
+		return fmt.Errorf("Pacemaker would not keep %s on %s after the move. It prefers another node. Set "+
 			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)",
 			strings.Join(misplaced, ", "), localNode)
 	}

@@ -94,11 +94,13 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 			chain = api.TaskFinding{
 				Rule:    ruleChain,
 				Verdict: api.VerdictNo,
-				Text:    "the check for gaps in the WAL archive failed to run: " + err.Error(),
+				Text:    "the WAL archive could not be checked for gaps. Cause: " + err.Error(),
 			}
 		}
 		out.Findings = append(out.Findings, chain)
-		if chain.Verdict == api.VerdictNo {
+		if err != nil {
+			note = ". The previous backup's WAL could not be checked for gaps. Cause: " + err.Error()
+		} else if chain.Verdict == api.VerdictNo {
 			note = ". Before this backup, " + chain.Text
 		}
 	}

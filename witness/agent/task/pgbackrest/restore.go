@@ -99,9 +99,10 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	})
 	existedBefore := func(name string) bool { return slices.Contains(before.histories, name) }
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
-		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. Keep "+
-			"the file if production had a failover or switchover during the test. Otherwise, production standbys "+
-			"could wrongly follow the test's timeline, so remove the file from %s before a standby "+
+		text := fmt.Sprintf("the timeline history file %s appeared in the WAL archive during the restore test. "+
+			"If production had a failover or switchover during the test, keep the file. "+
+			"If production had neither, the test probably wrote the file, "+
+			"and standbys could follow the wrong timeline. In that case, remove the file from %s before a standby "+
 			"restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{
 			Rule:    "restore.archive",
@@ -221,7 +222,7 @@ func (c *Config) prepareScratchDir() error {
 			name, strings.NewReplacer("'", "''", `\`, `\\`, "\n", " ").Replace(settings[name]))
 	}
 	if err := os.Mkdir(c.scratchPath(""), 0o700); err != nil {
-		return fmt.Errorf("cannot create the directory for the restore test in pgbackrest.scratch_dir: %w", err)
+		return fmt.Errorf("cannot create the directory for the restore test in pgbackrest.scratch_dir. Cause: %w", err)
 	}
 	var err error
 	for name, text := range map[string]string{

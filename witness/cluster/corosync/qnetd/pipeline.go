@@ -106,8 +106,8 @@ func (p *pipeline) commitBatch(ctx context.Context, batch []*pendingOp) {
 		// failure. The connections end in either case, and runReconciler removes their sessions
 		// from the state.
 		if ctx.Err() != nil || time.Since(batch[0].queuedAt) > replyTimeout || !errors.Is(err, entry.ErrNoQuorum) {
-			p.server.Log.Warn("disconnecting corosync-qdevice clients, because their messages could not be "+
-				"committed to the Raft log", "messages",
+			p.server.Log.Warn("disconnecting corosync-qdevice clients. Their messages could not be committed to the "+
+				"Raft log", "messages",
 				len(batch), "err", err)
 			for _, pending := range batch {
 				pending.done(corosync.QnetdReply{}, 0, err)

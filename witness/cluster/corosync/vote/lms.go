@@ -278,7 +278,8 @@ func (b *Ballot) decideTwoNodeLMS(result *Result) {
 			// vote even if its heuristics fail.
 		case len(client.Members) == 2:
 			result.Votes[i] = ACK
-			result.addStep("vote.majority", true, "node %d gets the vote, because it can reach the other node",
+			result.addStep("vote.majority", true, "node %d gets the vote, because both nodes are in one partition "+
+				"and do not compete for it",
 				client.ID)
 		case otherIndex < 0:
 			result.Votes[i] = ACK

@@ -190,8 +190,9 @@ func (c *Cluster) checkQuorum(m *Member) error {
 		return errNoSynchronousStandby
 	}
 	return fmt.Errorf("it might be missing commits. "+
-		"Patroni must compare its WAL position with the synchronous standbys (%s), but too few of them are running",
-		strings.Join(c.Sync.Standbys, " and "))
+		"Too few of the synchronous standbys (%s) are available to rule that out. Patroni needs %d more. "+
+		"A standby counts only if it is running and has no tag that prevents its promotion",
+		strings.Join(c.Sync.Standbys, " and "), c.Sync.Quorum-votes)
 }
 
 // takesPartInRace reports whether a member is running and has no tag that prevents its promotion.

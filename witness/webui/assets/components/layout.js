@@ -88,7 +88,8 @@ export const renderNextSteps = steps => steps?.map(renderStep)
 // renderRescueHelp explains how to save the writes that only a former primary has.
 const renderRescueHelp = () => html`<details class="more"><summary>How to copy the data first</summary>
   <p>Copy or snapshot the disk while the host is off. Unless the cluster has <code>power_on: manual</code>, the
-    witnesses can power a fenced host on automatically. To prevent that, fence the host yourself, even if it is off.</p>
+    witnesses can power the host on again after an automatic failover. They do not power on a host that an operator
+    has fenced. To keep the host off, fence it manually, even if it is already off.</p>
   <p>If you must boot the host to copy the data, keep the database from starting.
     Add <code>systemd.mask=patroni.service</code> to the kernel command line in
     the boot menu. If the cluster does not use Patroni,

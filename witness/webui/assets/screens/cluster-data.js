@@ -111,7 +111,7 @@ export const Traffic = ({ response, cluster, site }) =>
         unknownNote(
           cluster
             ? unmeasured[0].reason
-            : html`The replication traffic of these clusters was not measured, or was measured only in part: ${joinFirst(unmeasured, u => clusterLink(u.cluster))}`,
+            : html`Traffic measurements are missing or incomplete for these clusters: ${joinFirst(unmeasured, u => clusterLink(u.cluster))}`,
         )
       }`
   }}<//>`

@@ -21,7 +21,7 @@ export function Risks({ params }) {
         periods,
         complete,
       }) => html`
-      ${periods.length > 0 && !complete && html`<p>${renderStatus('warning')} This history may be incomplete, because it reached its size limit or the witnesses were restored from a backup.</p>`}
+      ${periods.length > 0 && !complete && html`<p>${renderStatus('warning')} This history may be incomplete. Either it reached its size limit, or the witnesses were restored from a backup.</p>`}
       <${Shortened} rows=${periods.toReversed()} limit=${10}>${rows => html`
         <${Table} rows=${rows} empty="No risk has been recorded. A risk is recorded after it has existed for one minute." columns=${{
           Opened: p => html`<time>${formatTime(p.opened_at)}</time>`,
