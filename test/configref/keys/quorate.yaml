@@ -378,7 +378,7 @@
   example: .1.3.6.1.4.1.99999.1.3.1.4
 - key: devices[].settings(pdu).on_oid
   text: "For `model: custom`, the OID that switches an outlet on."
-  default_text: "`off_oid`"
+  default_text: the value of `off_oid`
   example: .1.3.6.1.4.1.99999.1.3.1.5
 - key: devices[].settings(pdu).status_oid
   text: "For `model: custom`, the OID that reports the state of an outlet."
@@ -396,7 +396,7 @@
   text: "For `model: custom`, the value of `status_oid` for an outlet that is on."
   example: 1
 - key: devices[].settings(pdu).only_if_oid
-  text: "For `model: custom`, an OID that reports pending commands or relay failures. Set this key if the PDU has such an OID."
+  text: "For `model: custom`, an OID that reports pending commands or relay failures. An outlet counts as off only if this OID returns `only_if_value`. Set this key if the PDU has such an OID."
   example: .1.3.6.1.4.1.99999.1.3.1.6
 - key: devices[].settings(pdu).only_if_value
   text: "For `model: custom`, the value that `only_if_oid` must have for an outlet to count as off."
@@ -722,8 +722,8 @@
   text: The entry in `zones` in which Quorate publishes names such as `primary.CLUSTER.ZONE`.
   example: db.example.org
 - key: clusters[].tier
-  text: The entry in `tiers` that sets the RTO, the RPO, the approval policy, the alert severity and the maximum backup age.
-  default_text: the strictest settings among the services that depend directly on the cluster
+  text: The entry in `tiers` that sets the RTO, the RPO, the approval policy, the alert severity and the maximum backup age. Without this key, the cluster inherits these settings from the services that depend directly on it. For each setting, the strictest value applies.
+  default_text: inherited from services
   example: gold
 - key: clusters[].depends_on
   text: The clusters that this cluster needs. Recovery plans switch over or fail over those clusters first.
@@ -918,10 +918,10 @@
 - key: clusters[].primary_dns_policy.when_empty
   text: The DNS response while there is no primary. With `last-good`, the name resolves to the previous primary until that primary's host is fenced. With `fixed`, the name resolves to the addresses that you list in this policy's `fixed` key.
   values: [last-good, nodata, servfail, fixed]
-  default_text: "`dns_when_no_primary`"
+  default_text: the value of the cluster's `dns_when_no_primary` key
   example: nodata
 - key: clusters[].primary_dns_policy.when_stale
-  text: The DNS response of a witness that has had no quorum for longer than `max_stale`. With `drop`, the witness does not respond. With `last-good`, the witness returns the last addresses that it knew, which can be outdated.
+  text: The DNS response of a witness that has had no quorum for longer than `max_stale`. With `drop`, the witness does not respond. With `last-good`, the witness returns the last addresses that it knew, which can be outdated. With `fixed`, it returns the addresses in the `fixed` key.
   values: [servfail, drop, nodata, last-good, fixed]
   default: servfail
   example: drop
@@ -965,7 +965,7 @@
   typical: true
   example: 0s
 - key: tiers[].approval
-  text: Which requests need a second user's approval. This is the default for the `approval` key of the tier's clusters.
+  text: Which requests need a second user's approval. This is the default for the tier's clusters. See `clusters[].approval` for the meaning of each value.
   values: [none, overrides, two-person]
   example: two-person
 - key: tiers[].approval_timeout
@@ -992,16 +992,16 @@
   default_text: "`10ms`"
   example: 30ms
 - key: tiers[].fence_roles
-  text: "The roles that can fence hosts and confirm a power-off in this tier: `fencer` or `admin`. Users with the `admin` role always have this permission."
-  default_text: all roles with the permission
+  text: "The roles that can fence hosts and confirm a power-off in this tier. Set `[admin]` to take this permission away from the `fencer` role. Admins always have the permission."
+  default_text: "`fencer` and `admin`"
   example: [admin]
 - key: tiers[].switchover_roles
-  text: "The roles that can switch over clusters in this tier: `operator` or `admin`. Users with the `admin` role always have this permission."
-  default_text: all roles with the permission
+  text: "The roles that can switch over clusters in this tier. Set `[admin]` to take this permission away from the `operator` role. Admins always have the permission."
+  default_text: "`operator` and `admin`"
   example: [admin]
 - key: tiers[].approve_roles
-  text: "The roles that can approve requests in this tier: `approver` or `admin`. Users with the `admin` role always have this permission."
-  default_text: all roles with the permission
+  text: "The roles that can approve requests in this tier. Set `[admin]` to take this permission away from the `approver` role. Admins always have the permission."
+  default_text: "`approver` and `admin`"
   example: [admin]
 
 - key: services
@@ -1956,8 +1956,8 @@
   default_text: the member's `port`
   example: 5433
 - key: endpoints[].settings(postgres).client_database
-  text: The name of the database at `address`, if a pooler uses another name.
-  default_text: "`database`"
+  text: The database name that clients use at `address`. Set this key if a connection pooler offers the database under an alias.
+  default_text: the value of `database`
   example: shop_pool
 - key: endpoints[].settings(postgres).tables
   text: Up to 20 tables whose row counts and checksums a `verify` step compares. Write each name as `SCHEMA.TABLE`, and separate the names with commas. Each table is read in full at every switchover or failover.
@@ -2031,7 +2031,7 @@
   default: quorate-client
   example: monitor
 - key: endpoints[].settings(redis).password
-  text: The password of `user`. You must also set `ca`, `client_cert` or `tls`, so that the password is not sent unencrypted by accident.
+  text: The password of `user`. A password requires TLS, unless you explicitly set `tls` to `off`.
   typical: true
   example: CHANGE-ME
 - key: endpoints[].settings(redis).address
@@ -2291,15 +2291,15 @@
   example: files
 - key: rules[].condition_clusters
   text: The clusters on which the condition is checked. For example, to switch over `shop` only while `billing` has a replica, list `shop` in `clusters` and `billing` here.
-  default_text: "`clusters`"
+  default_text: the value of `clusters`
   example: [billing]
 - key: rules[].at_least
   text: How many of the clusters in `condition_clusters` must meet the condition.
   default_text: all of them
   example: 1
 - key: rules[].site
-  text: For the condition `at-site`, the site at which the primary must be.
-  default_text: the step's target, for a `precondition`
+  text: For the condition `at-site`, the site at which the primary must be. An `invariant` requires this key. Omit it in a `precondition` to let a cluster move only to the site where the clusters in `condition_clusters` already have their primaries.
+  default_text: the site to which the plan moves the primary
   example: north
 - key: rules[].max_lag_time
   text: For the condition `low-lag`, the maximum replication lag as a duration.

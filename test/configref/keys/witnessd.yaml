@@ -130,8 +130,8 @@
   default_text: "off"
   example: "10.0.1.11:26379"
 - key: sentinel.advertise
-  text: The `HOST:PORT` under which this witness appears in replies to `SENTINEL SENTINELS`.
-  default_text: "`listen`, with the host of `http.advertise` or `peer.advertise` in place of a wildcard address"
+  text: The `HOST:PORT` under which this witness appears in replies to `SENTINEL SENTINELS`. If `listen` is a wildcard address, the default host comes from `http.advertise`. If that key names no specific host either, the host comes from `peer.advertise`.
+  default_text: the value of `listen`
   example: w1.example.org:26379
 - key: sentinel.anonymous
   text: Lets clients without credentials see all clusters that have a `sentinel_name`. This applies even if access control is enabled.
