@@ -249,6 +249,10 @@ func (z *zoneIndex) addSet(rs *RRset) error {
 		}
 	}
 	if err != nil {
+		if rs.Type == dns.TypeSOA { // The caller reports the effect on the whole zone.
+			return fmt.Errorf("zone %s: the record %s SOA is invalid. Check the zone's contact address and name "+
+				"servers. Cause: %w", z.apex, name, err)
+		}
 		return fmt.Errorf("zone %s: the record %s %s is invalid. Queries for this record return SERVFAIL. Cause: %w",
 			z.apex, name, typeName(rs.Type), err)
 	}

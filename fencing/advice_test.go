@@ -32,7 +32,8 @@ func TestAdviceFitsTheFailure(t *testing.T) {
 		"command without effect": {func(time.Duration) error { return nil }, check},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := powerOff(t, fencing.Level{&scriptedDevice{state: constantState(fencing.PowerOn), readErr: c.readErr}})
+			device := &scriptedDevice{name: "bmc", state: constantState(fencing.PowerOn), readErr: c.readErr}
+			r := powerOff(t, fencing.Level{device})
 			for _, advice := range []string{unreachable, settings, check} {
 				if strings.Contains(r.Reason, advice) != (advice == c.want) {
 					t.Errorf("want only the advice %q: %s", c.want, r.Reason)

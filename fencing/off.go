@@ -150,7 +150,7 @@ func (op *operation) recordRun(r *deviceRun) {
 		r.evidence.Canceled = errors.Is(r.err, errLevelFailed)
 		// The operator is told only about the device that failed, not about those that it canceled.
 		if !r.evidence.Canceled {
-			outcome := "failed"
+			outcome := "failed. Error"
 			if _, passive := r.dev.(PassiveDevice); passive {
 				outcome = "cannot switch the power"
 			}
@@ -190,7 +190,8 @@ func (op *operation) hasOnlyStorageFailures() bool {
 func (op *operation) operatorAdvice() string {
 	advice := ""
 	if op.unreachable != "" {
-		advice += " Device " + op.unreachable + " is unreachable, so its site may be down or cut off from the network."
+		advice += " Check why device " + op.unreachable + " is unreachable: its site may be down or cut off " +
+			"from the network."
 	}
 	if op.misconfigured != "" {
 		advice += " Resolve the problem with device " + op.misconfigured + ", then fence again." +
@@ -238,7 +239,7 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			kind = EvidenceStorage
 		default:
 			op.failureReasons = append(op.failureReasons,
-				fmt.Sprintf("Device %s (fencing level %d) reports off, but this does not count as fencing because "+
+				fmt.Sprintf("Device %s (fencing level %d) reports off. This does not count as fencing because "+
 					"of an internal error in Quorate. Please report this bug (missing evidence kind)",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
@@ -267,7 +268,7 @@ func describeConfirmation(runs []*deviceRun) string {
 		return fmt.Sprintf("%d times in a row", offReadings)
 	}
 	if watched {
-		return fmt.Sprintf("for the required %v, including time before the fence command was sent", linger)
+		return fmt.Sprintf("for the required %v. It was already reporting off before this fence command", linger)
 	}
 	return fmt.Sprintf("for %v after the command", linger)
 }

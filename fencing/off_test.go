@@ -155,7 +155,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			20 * time.Second,
 			4,
-			"not settled",
+			"may still change",
 		},
 	}
 	for name, c := range cases {

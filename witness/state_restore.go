@@ -111,7 +111,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
 	return 0, fmt.Errorf("cannot restore, because the clock (%s) is behind the time of a previous restore. DNS "+
-		"serial numbers would go backward. If the clock is wrong, correct it. Otherwise pass a time of %s or later "+
-		"with --clock, even if that time is in the future",
+		"serial numbers would go backward. If the clock is wrong, correct it. Otherwise the previous restore "+
+		"may have used a future time. In that case, pass --clock with %s or later, even if that is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

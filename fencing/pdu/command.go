@@ -147,7 +147,7 @@ func (d *Device) sendSet(ctx context.Context, want fencing.PowerState, cmd comma
 		d.deferredErr = d.wrapError(err)
 		return stripPermanent(d.deferredErr)
 	case err != nil:
-		return d.wrapError(fmt.Errorf("%w to the %s command for outlet %s, but may have executed it. Details: %w",
+		return d.wrapError(fmt.Errorf("%w to the %s command for outlet %s. The PDU may have executed it. Details: %w",
 			fencing.ErrNoResponse, want, joinOutletNames(outlets), err))
 	}
 	if resp.status == gosnmp.NoError {

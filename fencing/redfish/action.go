@@ -24,7 +24,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 	target, chassisErr := d.findChassisResetTarget(resetType)
 	if chassisErr != nil {
 		return "", "", fmt.Errorf(
-			"the BMC does not support %s for this system. Quorate cannot use the configured `chassis` instead.\n%w",
+			"the BMC does not support %s for this system. The fallback to the configured `chassis` also failed.\n%w",
 			resetType, chassisErr,
 		)
 	}
@@ -89,8 +89,8 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 	for _, system := range o.getObject("Links").getObjects("ComputerSystems") {
 		path, err := localPath(d.origin, system.getString("@odata.id"))
 		if err != nil {
-			return "", fmt.Errorf("%w: the BMC lists the systems in the chassis incorrectly. Update the BMC's "+
-				"firmware, or use another fence device. Details: %w", fencing.ErrPermanent, err)
+			return "", fmt.Errorf("%w: the BMC lists the systems in the chassis incorrectly. "+
+				"Update the BMC's firmware, or use another fence device. Details: %w", fencing.ErrPermanent, err)
 		}
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}

@@ -208,7 +208,7 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 func (w *walker) inlineObjects(resource jsonObject, name string) []jsonObject {
 	objects := resource.getObjects(name)
 	if len(objects) > maxInlineParts {
-		w.addError(fmt.Sprintf("Quorate's limit of %d entries was reached in %s",
+		w.addError(fmt.Sprintf("Quorate reads only the first %d components in the BMC's %s list",
 			maxInlineParts, name))
 		return objects[:maxInlineParts]
 	}

@@ -63,7 +63,8 @@ func (d *Device) checkOffIsCredible(sys system) error {
 			if uptimeFailures.record(d.config).isPermanent() {
 				return nil
 			}
-			return fmt.Errorf("%s, but the BMC may have just restarted (uptime unreadable): %w", sys.power, d.uptimeErr)
+			return fmt.Errorf("%s, but a BMC can be wrong just after it restarts, and its uptime is unreadable: %w",
+				sys.power, d.uptimeErr)
 		}
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}

@@ -30,7 +30,7 @@ func TestProxmoxErrorsAreCompleteAndHaveNoSecret(t *testing.T) {
 		"url": "http://pve1,https://root:hunter2@pve2,https://pve3/api2/json", "token_id": "quorate@pve!fence=hunter2",
 		"vmid": "7", "uuid": "db1", "cert_sha256": strings.Repeat("ab", 32) + ",", "node": "pve1",
 	}, ForFencing)
-	must.Contain(t, err.Error(), "entry 1", "entry 2", "entry 3", "token_id: ", "token: ", "vmid: ", "uuid: ",
-		"empty entry", "lists 2 fingerprints", "node: no such setting")
+	must.Contain(t, err.Error(), "entry 1", "entry 2", "entry 3", "token_id: ", "`token` is required",
+		"vmid: ", "uuid: ", "empty entry", "lists 2 fingerprints", "node: no such setting")
 	must.Equal(t, strings.Contains(err.Error(), "hunter2"), false)
 }

@@ -38,7 +38,7 @@ const (
 
 var (
 	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. A new setup " +
-		"erases the witness's data. Only if you want that, put a file named factory-reset on the boot partition " +
+		"erases the witness's data. If you want to erase it, put a file named factory-reset on the boot partition " +
 		"(QUORATE)")
 	seedLabels = []string{"cidata", "CIDATA"}
 )

@@ -31,6 +31,8 @@ func (session *setupSession) joinWithToken() error {
 		return nil // The token is kept for the setup page and for the next boot.
 	case len(s.Address) > 0 && strings.Contains(rejection, "rule join.address"):
 		session.reportSetupError("address", "the witness cluster rejected this machine. Details: "+rejection)
+	case strings.HasPrefix(rejection, "cannot join"):
+		session.reportSetupError("join", rejection)
 	case rejection != "":
 		session.reportSetupError("join", "the join failed. Details: "+rejection)
 	case err != nil:

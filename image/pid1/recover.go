@@ -69,8 +69,8 @@ func runRecoveryRequest(ctx context.Context) {
 	reportRejection := func(err error) {
 		reportProblem("recover", hw.HardwareProblem{
 			Text: withCause(recoverName+" was not applied", err).Error(),
-			NextStep: "make sure that the other witnesses are permanently lost. Only then correct the file and " +
-				"put it on the boot partition QUORATE again (docs/guides/backup.md)",
+			NextStep: "to retry, put a corrected file on the boot partition QUORATE. Do so only if you have " +
+				"verified that the other witnesses are permanently lost (docs/guides/backup.md)",
 		})
 	}
 	const requestFile = bootDir + "/" + recoverName

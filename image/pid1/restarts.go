@@ -105,8 +105,7 @@ func (sup *supervisor) trackHealthyPeriod(file, publishedFile string) {
 	}
 	sup.rebootCount.Store(0)
 	sup.rebootCounted.Store(false)
-	logf("the witness is stable again. The delay before this machine reboots an unhealthy witness is back to its "+
-		"normal value of %s",
+	logf("the witness is stable again. This machine will reboot itself if the witness becomes unhealthy for %s",
 		sup.currentUnhealthyTimeout())
 }
 

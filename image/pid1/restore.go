@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -197,9 +198,10 @@ func finishRestore() {
 		if err := errors.Join(cmp.Or(errors.Unwrap(removeErr), removeErr), zeroErr); err != nil {
 			reportProblem("restore", hw.HardwareProblem{
 				Severe: true,
-				Text: "the key that decrypts backups may still be on the boot partition QUORATE. " +
-					"Cause: " + err.Error(),
-				NextStep: "delete the `restore` directory from that partition. " +
+				Text: "the key that decrypts backups may still be on the boot partition QUORATE. Erasing the key " +
+					"failed. Cause: " +
+					strings.Join(slices.Compact(strings.Split(err.Error(), "\n")), "; "),
+				NextStep: "delete the `restore` directory from that partition, on another computer if necessary. " +
 					"Anyone with the key can decrypt your backups",
 			})
 			return

@@ -68,7 +68,8 @@ func (sup *supervisor) setUp(
 			reportProblem("file", hw.HardwareProblem{
 				Text: "cannot process the files on the boot partition (QUORATE). Details: " +
 					settings.FormatError(state.Errors),
-				NextStep: "delete the rejected files from the boot partition, or correct them if you still need them",
+				NextStep: "if a setting is wrong, correct it in appliance.yaml on the boot partition. Correct or " +
+					"delete any other file that was rejected",
 			})
 		}
 		return s, nil

@@ -64,8 +64,9 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	}
 	want := nameURI(witnesses, KindQdevice, chain[0].Subject.CommonName).String()
 	if len(chain[0].URIs) != 1 || chain[0].URIs[0].String() != want {
-		return fmt.Errorf("the certificate of %q is not a corosync cluster certificate. "+
-			"Use a certificate that was issued for the quorum device. The expected subject alternative name is %s",
+		return fmt.Errorf("the certificate of %q is not valid for this quorum device. Use the certificate that was "+
+			"issued to your corosync cluster. A valid certificate with this common name has the subject alternative "+
+			"name %s",
 			chain[0].Subject.CommonName, want)
 	}
 	return nil

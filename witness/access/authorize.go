@@ -124,6 +124,12 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 			"member %s. Correct the member name in the client's configuration, or use the credential of member %[2]s",
 			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
+	if !isCovered && target.Member == AnyMember {
+		return newDenial("access.scope", "account %s cannot act for this host in cluster %[3]s. The host runs no "+
+			"configured member, so the request needs the %[2]s permission for the whole cluster. Check the host and "+
+			"cluster names in agent.yaml. Current roles: %[4]s",
+			caller.Name, permission, target.Cluster, formatGrants(grants))
+	}
 	if !isCovered {
 		return newDenial("access.scope", "account %s does not have the %s permission for %s. Current roles: %s",
 			caller.Name, permission, target, formatGrants(grants))
@@ -291,9 +297,9 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
 	case requesterHost == "":
-		return newDenial("access.vote", "account %s must name the cluster member that is asking to power host %s off "+
-			"or on. Set --requester (`requester` in the API) to the primary, or a corosync node that has the quorum "+
-			"device's vote",
+		return newDenial("access.vote", "account %s cannot power host %s off or on without a requester. Set "+
+			"--requester (`requester` in the API) to the cluster member that sends the request. That member must be "+
+			"the primary, or a corosync node that has the quorum device's vote",
 			caller.Name, target.Host)
 	}
 	return newDenial("access.requester", "account %s is not allowed to request fencing on behalf of %s. Use that "+

@@ -143,8 +143,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created, because your credential is linked to too many accounts. This can happen when "+
-				"credentials are repeatedly used to issue new ones. Sign in directly with SSO and try again")
+			"the token was not created, because its chain of issuers is too long. Each token records who issued it, "+
+				"who issued that user's credential, and so on. Sign in directly with SSO and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)

@@ -49,7 +49,7 @@ func (c *execDriver) Send(_ context.Context, request selffence.Request) error {
 		return c.alarm.Set(0)
 	case request.Term <= c.disarmedTerm:
 		return errors.New(
-			"`witness-agent exec` is shutting down or has lost the lease",
+			"the agent has already started to give up the lease",
 		)
 	case request.Deadline > 0:
 		c.killDeadline.Store(int64(request.Deadline))

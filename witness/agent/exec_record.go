@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -226,9 +227,9 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		}
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
-	return fmt.Errorf("%w, because a previous run on this host still holds the lease. Releasing that lease timed "+
-		"out. Cause: %w",
-		ErrLeaseNotAcquired, errors.Join(err, ctx.Err()))
+	return fmt.Errorf("%w, because a previous run on this host still holds the lease. The agent stopped waiting for "+
+		"its release (%w). Cause: %w",
+		ErrLeaseNotAcquired, ctx.Err(), cmp.Or(err, ctx.Err()))
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

@@ -83,7 +83,8 @@ func TestRefusalsAreEvents(t *testing.T) {
 		last := sc.State().LastEventSeq()
 		sc.ExpectRejected(cmd)
 		for _, ev := range sc.State().Events(last + 1) {
-			hasValidText := strings.Contains(ev.Text(), "refused: ") && len(ev.Text()) <= 1000
+			hasValidText := strings.Contains(ev.Text(), " could not ") && strings.Contains(ev.Text(), ". Cause: ") &&
+				len(ev.Text()) <= 1000
 			if ev.Kind != "refused" || ev.By == "" || !hasValidText {
 				t.Errorf("%+v", ev)
 			}

@@ -140,7 +140,8 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 		return
 	case progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"cannot mark event %d as delivered to audit collector %s. The audit log ends at event %d",
+			"the progress update is invalid. It names event %d for audit collector %s, but the audit log ends at "+
+				"event %d",
 			progress.Seq, progress.Collector, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:

@@ -125,8 +125,8 @@ func (w *RemediationBuilder) adviseActualHost() bool {
 		"has the wrong host in the configuration. Its real host is "+actual)
 	w.AddStep("power off the real host of the failed primary:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.AddStep(fmt.Sprintf("the failover also waits until the configured host %s is confirmed off. Verify that no "+
-		"primary runs there, and only then run:", c.PrimaryHost), "",
+	w.AddStep(fmt.Sprintf("the failover also waits for %s, because the configuration names it as the primary's host. "+
+		"Verify that no primary runs there, and only then run:", c.PrimaryHost), "",
 		"witnessctl fence confirm-off "+c.PrimaryHost+" --reason 'verified that it runs no primary'")
 	return true
 }

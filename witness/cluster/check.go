@@ -58,13 +58,13 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 				"Details: the decision has no request ID, or has an unexpected action")
 	case !answersRequest && len(decision.Actions) == 0 && !recordsInaction:
 		return entry.Errorf(entry.CodeInvalid,
-			"internal error: the witnesses discarded an empty decision. Report this as a bug")
+			"internal error: the planned step contains no action. Report this as a bug")
 	}
 	if decision.JoinAction != "" {
 		if a := s.Action(decision.JoinAction); a == nil || a.Outcome != OutcomePending {
 			return entry.Errorf(entry.CodeConflict,
-				"power action %s ended before request %d could share its result. The request will be evaluated again "+
-					"automatically",
+				"request %[2]d was about to wait for power action %[1]s, but that action has already ended. The "+
+					"request will be evaluated again automatically",
 				decision.JoinAction, decision.Request)
 		}
 	}
@@ -76,8 +76,8 @@ func checkDecisionShape(s *Registry, c *Cluster, decision *Decision) *entry.Erro
 			// primary.
 			if later.Host == earlier.Host || later.Host == "" || later.Kind == ActionRelease {
 				return entry.Errorf(entry.CodeInvalid,
-					"internal error: the witnesses discarded a decision whose actions cannot run together. "+
-						"Report this as a bug")
+					"internal error: the planned step contains actions that cannot run together. Report this as a "+
+						"bug")
 			}
 		}
 	}
@@ -113,7 +113,8 @@ func checkDecisionRequest(s *Registry, decision *Decision) *entry.Error {
 	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", decision.Request)
 	case decision.AwaitApproval && !s.needsApproval(r):
-		return entry.Unsafef("request %d does not need to wait for approval", decision.Request)
+		return entry.Unsafef("the leader tried to make request %d wait for an approval that is not required. The "+
+			"request is unchanged", decision.Request)
 	case startsAction && s.needsApproval(r):
 		return entry.Unsafef("request %d cannot start yet, because it needs approval from a second user",
 			decision.Request)
@@ -187,8 +188,8 @@ func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			return nil
 		}
 	}
-	return entry.Unsafef("the switchover was not started. Its request may have ended, the primary may have " +
-		"stopped or changed, or a failover or another switchover may have started")
+	return entry.Unsafef("the switchover was not started. It requires an open request, an unchanged running primary, " +
+		"and no other failover or switchover in progress")
 }
 
 // isRequested reports whether an action matches the request of its decision. That request must be
@@ -235,8 +236,9 @@ func checkPowerOff(s *Registry, c *Cluster, decision *Decision, planned *Planned
 	}
 	if decision.Request != 0 {
 		if planned.RevokeLease || !isRequested(s, decision, planned) {
-			return entry.Unsafef("a planned power-off was discarded, because it is not the next step of request %d",
-				decision.Request)
+			return entry.Unsafef("the leader planned a power-off of %s that does not match request %d. The request "+
+				"is unchanged",
+				planned.Host, decision.Request)
 		}
 		// The Raft leader has evaluated the other rules, which the request may override.
 		return checkRequestedBlastRadius(s, decision, planned)

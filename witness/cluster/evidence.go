@@ -251,8 +251,8 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 			"guarantee that "+
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafef("the failover has to wait another %s. Only then is the old primary of %s assumed to "+
-			"have stopped accepting writes (evidence %q)",
+		return entry.Unsafef("the failover has to wait another %s for the old primary of %s to stop accepting "+
+			"writes. The safeguard %q requires this wait. After it, the writes are assumed to have stopped",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
@@ -270,9 +270,9 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 			"disabled", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
-		return entry.Unsafef("the primary keeps its lease for now, because %s may still be up. "+
-			"Fast failover requires that two witnesses cannot reach the host. "+
-			"The primary must also have disconnected from the witnesses or missed a lease renewal", c.PrimaryHost)
+		return entry.Unsafef("the primary keeps its lease for now, because %s may still be up. Fast failover needs "+
+			"two signs of failure, and at least one is missing. Two witnesses must be unable to reach the host, and "+
+			"the primary must have disconnected or missed a lease renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

@@ -163,8 +163,12 @@ const applyConfig = "witnessctl apply -f quorate.yaml"
 // DescribeQuorumLoss explains why no failover follows if [Failure.LosesQuorum] is true.
 func (f *Failure) DescribeQuorumLoss(presence host.Presence) string {
 	survivors := f.SurvivingWitnesses(presence)
-	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a quorum",
-		len(survivors), len(presence.Voters))
+	note := ""
+	if unavailable := len(presence.Voters) - len(presence.Available()); unavailable > 0 {
+		note = fmt.Sprintf(" (%d already unavailable)", unavailable)
+	}
+	return fmt.Sprintf("only %d of %d witnesses would be left%s, which is not a quorum",
+		len(survivors), len(presence.Voters), note)
 }
 
 // usesFenceDevices reports whether the policy lets the witnesses power a host off.

@@ -149,8 +149,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	case former.MayWrite(v.Now):
 		return item, subject + " is being fenced. It may still accept writes and has not stepped down"
 	case c.MemberNamed(former.Member) != nil:
-		return nil, subject + " has not stepped down yet. " +
-			"It is not being fenced, because it is connected to the witnesses again"
+		return nil, subject + " has not stepped down yet. It is connected to the witnesses again. While it stays " +
+			"connected, they will fence it only if they find it still accepting writes"
 	case former.WatchdogArmed:
 		return nil, subject + " has a watchdog that should stop it. The witnesses will fence the member only if they " +
 			"find it still accepting writes"
@@ -219,8 +219,8 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 // few hosts of the cluster running. It runs inside Apply.
 func checkFormerFence(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error {
 	if planned.RevokeLease {
-		return entry.Unsafef("internal error: the former primary on %s has no lease to revoke. "+
-			"Report this as a bug", planned.Host)
+		return entry.Unsafef("internal error: the step would fence %s and revoke a lease, but a former primary has "+
+			"no lease. Report this as a bug", planned.Host)
 	}
 	if ok, finding := CheckBlastRadius(s, c, planned.Host); !ok && planned.Replaces == "" {
 		return entry.Unsafef("%s", finding.Text)

@@ -246,7 +246,7 @@ func (c *Cluster) hasFailedOverFrom(member string) bool {
 
 // DescribeRejoinLoss returns the warning for an operator who is about to start a former primary.
 func DescribeRejoinLoss(member string) string {
-	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. " +
-		"If you need those writes, copy its data before its database starts. " +
-		"To prevent that start, mask its services in the boot menu (see docs/troubleshooting/symptoms.md)"
+	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. If you " +
+		"need those writes, read docs/troubleshooting/symptoms.md before you power the host on. You must mask its " +
+		"services in the host's boot menu and copy its data before its database starts"
 }

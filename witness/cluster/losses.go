@@ -119,10 +119,10 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 			l.Name = c.Name
 			l.CurrentState = u.Leader + " is primary, and the cluster is not in Quorate's configuration yet"
 			l.Add(host.LossVote,
-				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
-					"The change renames the cluster from %[1]s to %[2]s, but Patroni's credential has only the role "+
-					"cluster:%[1]s. Grant the role cluster:%[2]s first, or use %[1]s as the cluster's "+
-					"name, which matches Patroni's `scope`", u.Scope, c.Name)
+				"Patroni will lose access to its etcd keys and stop the primary within seconds. The change adds the "+
+					"running Patroni cluster %[1]s under the name %[2]s, but Patroni's credential has only the role "+
+					"cluster:%[1]s. Grant the role cluster:%[2]s first, or use %[1]s as the cluster's name, which "+
+					"matches Patroni's `scope`", u.Scope, c.Name)
 		}
 	}
 }

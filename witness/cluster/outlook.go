@@ -97,7 +97,7 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	isHostAndBMC := worst.Outcome == health.OutcomeManual && worst.Reason == assessments[1].Reason
 	switch {
 	case isHostAndBMC && assessments[2].lacksSuccessor:
-		worst.Reason += ". A failure of the primary's whole site would leave no member to promote"
+		worst.Reason += ". In addition, a failure of the primary's whole site would leave no member to promote"
 	case isHostAndBMC && outlook.Site == health.OutcomeManual:
 		worst.Reason += ". A site failure would also need a manual failover"
 	}

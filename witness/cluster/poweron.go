@@ -135,9 +135,9 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{
 			rule: rulePowerOnPolicy,
-			reason: "no automatic power-on is scheduled. The settings may not have allowed one when the host was " +
-				"fenced, or an operator's action (such as restoring a backup) may have canceled it. " +
-				"To power the host on, use `witnessctl fence on`",
+			reason: "no power-on is scheduled. To power the host on, use `witnessctl fence on`. " +
+				"The settings may not have allowed an automatic power-on when the host was fenced. " +
+				"An operator's action, such as restoring a backup, can also cancel one",
 		}
 	}
 	for c := range s.MembersOnHost(name) {

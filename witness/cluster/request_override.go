@@ -54,7 +54,7 @@ func (s *Registry) overridableRules(request *Request) []string {
 // UnknownOverrides returns a validation error for each override that is not one of the known rules.
 // The subject names what was requested, such as "this request".
 func UnknownOverrides(overrides, known []string, subject string) (errs []string) {
-	choices := "It has no rules that can be overridden"
+	choices := "No override is allowed here, so remove the override"
 	if len(known) > 0 {
 		choices = "Use one of " + strings.Join(known, ", ")
 	}

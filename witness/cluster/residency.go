@@ -93,8 +93,8 @@ func (s *Registry) CheckGroupResidency(c *Cluster, member string) error {
 			continue
 		}
 		if err := other.CheckResidency(follower.Name, false); err != nil {
-			return fmt.Errorf("the primary of the colocated cluster %s would have to move to %s too. "+
-				"That member is not eligible, because %w", other.Name, follower.Name, err)
+			return fmt.Errorf("the colocated cluster %s would have to switch over too. "+
+				"Its member %s cannot become the primary, because %w", other.Name, follower.Name, err)
 		}
 	}
 	return nil

@@ -23,11 +23,13 @@ func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *Plann
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok {
-		return entry.Unsafef("a decision about a watchdog reset was ignored, because it does not apply to cluster %s. "+
-			"The decision was about member %q", c.Name, planned.Member)
+		return entry.Unsafef("member %q was not marked as fenced by its watchdog. "+
+			"The `kind` of cluster %s does not support that. "+
+			"If this repeats, report it as a bug", planned.Member, c.Name)
 	}
 	if c.Spec.Member(planned.Member) == nil {
-		return entry.Unsafef("a decision about a watchdog reset was ignored, because %q is not a member of cluster %s",
+		return entry.Unsafef("%q was not marked as fenced by its watchdog, because it is not a member of "+
+			"cluster %s. If this repeats, report it as a bug",
 			planned.Member, c.Name)
 	}
 	return kind.CheckSelfFenced(s, c, planned.Member)

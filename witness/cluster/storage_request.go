@@ -85,11 +85,12 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 func checkUnblock(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
 	if decision.Request == 0 || !isRequested(s, decision, planned) || planned.RevokeLease {
 		return entry.Unsafef("%s was not removed from the Ceph blocklist. "+
-			"The Raft leader's decision does not match a request to unblock this host", planned.Host)
+			"The Raft leader attempted a change that was not requested. "+
+			"Report this internal error as a bug", planned.Host)
 	}
 	if s.clusterAwaitingFence(planned.Host) != nil {
-		return entry.Unsafef("cannot remove %s from the Ceph blocklist yet. A failover is waiting for confirmation "+
-			"that the host is fenced", planned.Host)
+		return entry.Unsafef("cannot remove %s from the Ceph blocklist yet. "+
+			"A failover still needs the host to be fenced. Try again after the failover", planned.Host)
 	}
 	if ok, f := checkFormerPrimariesStopped(s, planned.Host); !ok && !s.Request(decision.Request).Overrides(f.Rule) {
 		return entry.Unsafef("%s", f.Text)
@@ -120,8 +121,8 @@ func (tx Tx) liftStorageFence(name string) {
 func BlocklistSteps(h *host.HostState) (steps []api.Remedy) {
 	if h.HasLostStorageFence() {
 		steps = append(steps, api.Remedy{
-			Text: "first, if the service on " + h.Name + " may still be running, put the host back on the Ceph " +
-				"blocklist now:",
+			Text: "first, if the service on " + h.Name + " may still be running, fence the host again now. " +
+				"This command powers the host off or puts it back on the Ceph blocklist:",
 			Command: "witnessctl fence off " + h.Name + " --allow-storage --reason 'its blocklist entry is missing'",
 		})
 	}

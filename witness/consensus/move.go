@@ -81,8 +81,9 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = fmt.Errorf("%s responds at the new address, but is not allowed to vote. "+
-			"Check the witnessd log on that machine. The witness has suspended its work or was replaced", name)
+		err = fmt.Errorf("%s responds at the new address, but cannot vote. "+
+			"It reports a problem or has been replaced. "+
+			"Check the log of witnessd on the machine with the new address", name)
 	}
 	return remote.ProcessID, err
 }

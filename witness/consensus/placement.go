@@ -53,8 +53,8 @@ func (n *Node) preferWellConnectedLeader(ctx context.Context, lead *leadership) 
 	ctx, cancel := context.WithTimeout(ctx, 2*n.opts.ElectionTimeout)
 	defer cancel()
 	if err := n.transferLeadershipTo(ctx, n.runningRaft(), candidate); err != nil {
-		n.opts.Log.Info("the witness with the lowest network latency may not have become the Raft "+
-			"leader", "to", candidate, "err", err)
+		n.opts.Log.Info("an automatic change of the Raft leader to reduce network latency may have "+
+			"failed", "to", candidate, "err", err)
 	}
 }
 

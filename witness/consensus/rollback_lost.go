@@ -21,9 +21,10 @@ import (
 // applies all entries before it starts, and has buffer space for only some of them.
 
 var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log " +
-	"entries. They may have been restored from snapshots, and have continued without those entries. " +
-	"Restart this witness, so that it discards the entries too and can rejoin the majority. The " +
-	"entries are saved in the file lost-*.jsonl in the data directory")
+	"entries. Those witnesses may have been restored from snapshots. " +
+	"The changes in the lost entries no longer apply. " +
+	"Restart this witness, so that it discards the entries too and can rejoin the majority. " +
+	"To see which changes were lost, read the file lost-*.jsonl in the data directory")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
 // Extensions field of the last entry.

@@ -112,7 +112,8 @@ func (n *Node) reportRollback(ctx context.Context) {
 			n.guard.mu.Unlock()
 			if err != nil {
 				n.opts.Log.Warn(
-					"a disk write failed, so the event log may report this witness's rollback twice. Check the disk",
+					"a disk write failed, so check the disk. The event log may report twice that this witness "+
+						"was rolled back to old data",
 					"err", err,
 				)
 			}
@@ -140,20 +141,21 @@ func (r *rollback) formatEvent(name string) string {
 	if r.GenerationOnly {
 		was = "may have been"
 	}
-	evidence := r.Evidence
+	evidence := "The witness was flagged because " + r.Evidence
 	if r.Moved {
-		evidence = "it has moved to another machine (" + evidence + ")"
+		evidence = "The witness has also moved to another machine (" + r.Evidence + ")"
 	}
 	outcome := "No entries are known to be lost"
 	switch {
 	case r.FirstLostIndex > 0:
-		outcome = fmt.Sprintf("Committed entries %d to %d are lost, because no other witness reported having them. "+
+		outcome = fmt.Sprintf("Committed entries %d to %d are lost, because they were not found on another "+
+			"witness either. "+
 			"Check for missing changes (see docs/guides/backup.md)", r.FirstLostIndex, r.ExpectedIndex)
 	case r.TooFewReliablePeers:
-		outcome = "It is unknown whether entries were lost, because too few witnesses were unaffected. " +
+		outcome = "It is unknown whether entries were lost, because too few witnesses had reliable data to compare. " +
 			"If VM snapshots were restored, follow docs/guides/backup.md. " +
 			"Otherwise, give each VM a fixed generation ID to prevent false alarms"
 	}
-	return fmt.Sprintf("witness %[1]s %[2]s rolled back to an old copy of its data (Raft log entry %[3]d). "+
-		"It is voting again. %[4]s. Evidence: %[5]s", name, was, r.FoundIndex, outcome, evidence)
+	return fmt.Sprintf("witness %[1]s %[2]s rolled back to an old copy of its data (up to Raft log entry "+
+		"%[3]d). It is voting again. %[4]s. %[5]s", name, was, r.FoundIndex, outcome, evidence)
 }

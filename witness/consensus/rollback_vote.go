@@ -8,8 +8,9 @@ import (
 )
 
 var errVoteBelowFloor = errors.New(
-	"this witness withheld its vote on purpose, and no disk write failed. " +
-		"The witness is catching up after a rollback, and votes only for a candidate with an up-to-date Raft log",
+	"this is a deliberate refusal to vote, not a disk error. " +
+		"This witness may have been restored from old data, so it votes only for a candidate with an up-to-date " +
+		"Raft log",
 )
 
 // voteGate keeps a rolled-back witness from voting for a candidate whose log is behind the log that

@@ -79,8 +79,8 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 	case at.Index <= r.VersionFrom && !provenByCrash:
 		//nolint:staticcheck // The message starts with a proper name.
 		return fmt.Errorf("Raft log entry %d cannot be skipped. "+
-			"Instead, reinstall the Quorate version that this witness ran before the current one. "+
-			"That version may have applied the entry, so a skip could leave the witnesses with different data",
+			"This witness's previous Quorate version may have applied the entry without crashing. "+
+			"A skip could therefore leave the witnesses with different data. Reinstall that version instead",
 			at.Index)
 	}
 	return nil

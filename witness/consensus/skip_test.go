@@ -79,7 +79,7 @@ func TestEntryThatCrashesEveryWitnessIsSkipped(t *testing.T) {
 		c.put("/after", "v")
 		c.awaitConvergence()
 		must.Equal(t,
-			len(c.matchingEvents(fmt.Sprintf("entry-skipped: an operator skipped Raft log entry %d,.*command level",
+			len(c.matchingEvents(fmt.Sprintf("entry-skipped: an operator skipped Raft log entry %d,.*entry type level",
 				c.request.Index))), 1)
 
 		// The decision survives restarts, and reaches a new witness through the log.

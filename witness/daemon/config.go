@@ -296,6 +296,8 @@ var typeDescriptions = map[string]string{
 	"int":           "a number",
 	"uint32":        "a number",
 	"[]string":      "a list",
+
+	"map[string]string": "a block of `key: value` lines",
 }
 
 // explainYAMLError rewrites the errors of the YAML parser without Go type names, for operators who
@@ -309,8 +311,8 @@ func explainYAMLError(err error) error {
 	for _, text := range typeErr.Errors {
 		text = unknownKeyPattern.ReplaceAllString(text, "unknown setting $1")
 		if match := wrongTypePattern.FindStringSubmatch(text); match != nil {
-			want := cmp.Or(typeDescriptions[match[2]], "of the type that docs/reference/configuration.md lists for "+
-				"the setting on this line")
+			want := cmp.Or(typeDescriptions[match[2]], "a different type of value, such as a block of `key: "+
+				"value` lines. See docs/reference/configuration.md")
 			location, _, _ := strings.Cut(text, ": ")
 			text = fmt.Sprintf("%s: %q must be %s", location, match[1], want)
 		}

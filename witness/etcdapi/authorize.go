@@ -52,7 +52,7 @@ func (a *api) authorizeUnary(
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
-		a.reportRejection(ctx, acc, "the witness did not complete an etcd request in time")
+		a.reportRejection(ctx, acc, "an etcd request timed out on the witness")
 	}
 	a.quotas.forAccount(acc).chargeResponse(res)
 	return res, err

@@ -173,7 +173,7 @@ func (l *leaseService) renewLease(ctx context.Context, id int64) (*pb.LeaseKeepA
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		if ctx.Err() != nil {
-			l.reportRejection(ctx, accountOf(ctx), "the witness did not renew an etcd lease in time")
+			l.reportRejection(ctx, accountOf(ctx), "the host's etcd lease renewal timed out on the witness")
 		}
 		return nil, toStatus(err)
 	}

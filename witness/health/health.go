@@ -123,18 +123,20 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseEvidenceLost, Partial,
-		"the cluster has lost a safeguard against split-brain (synchronous replication or a watchdog)",
+		"the cluster has lost a safeguard against split-brain. " +
+			"That safeguard was synchronous replication or a watchdog",
 		"restore synchronous replication or the watchdog. If you no longer use that safeguard, remove it from " +
 			"`accepted_evidence`",
 	},
 	{
-		CauseQuorumAtOneSite, Partial, "a failure of the primary's site would leave the witnesses without quorum",
+		CauseQuorumAtOneSite, Partial, "the witnesses would lose quorum if the primary's site failed",
 		"restart any witness that is down, or move a witness to a third site",
 	},
 	{
 		CauseManualFailover,
 		Partial,
-		"failover needs an operator if the primary's host and its BMC fail together, or if its site fails",
+		"failover is not always automatic. It needs an operator if the primary's host and its BMC fail " +
+			"together, or if its site fails",
 		"set up synchronous replication or a watchdog, and run a replica at another site",
 	},
 	{
@@ -144,7 +146,7 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFenceUnavailable, Partial,
-		"the primary's host cannot be fenced now, but failover is still automatic. Another safeguard, such as " +
+		"the primary's host cannot be fenced now. Failover is still automatic. Another safeguard, such as " +
 			"synchronous replication or a watchdog, takes the place of fencing",
 		"run `witnessctl fence test HOST`",
 	},
@@ -169,7 +171,7 @@ var Causes = []CauseInfo{
 	{
 		CauseUnknownSite,
 		Partial,
-		"a host or a witness has no `site` setting, so the effect of a site failure is unknown",
+		"a host or a witness has no `site` setting. The effect of a site failure is therefore unknown",
 		"set `site` for all hosts and witnesses",
 	},
 	{
@@ -188,14 +190,14 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseUnfenced, Unfenced,
-		"fencing is disabled with `fencing: none`, so failover relies only on lease expiry. " +
+		"fencing is disabled with `fencing: none`. Failover relies only on lease expiry. " +
 			"For a corosync cluster, the setting is `fencing: off`, and failover relies only on Pacemaker",
 		"",
 	},
 	{
 		CauseQuorumAtRisk,
 		Unprotected,
-		"if one more witness fails, the witnesses lose quorum and no failover is possible",
+		"if one more witness fails, the witnesses lose quorum. No failover is possible without quorum",
 		"restart the witness that is down, or replace it with `witnessctl witness replace`",
 	},
 	{
@@ -227,7 +229,7 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseWrongHost, Unprotected,
-		"fencing would power off the wrong host, because the primary connects from another host's address",
+		"fencing would power off the wrong host. The primary connects from another host's address",
 		"correct the configuration. Check the member's name, the member's `host`, and the `addresses` of the hosts",
 	},
 	{
@@ -243,28 +245,29 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseNoVote, Unprotected,
-		"a corosync cluster lacks the quorum device's vote, or would lose quorum if one more node failed",
+		"a corosync cluster's quorum is at risk. The cluster lacks the quorum device's vote, or would lose " +
+			"quorum if one more node failed",
 		"start the missing node and its corosync-qdevice",
 	},
 	{
 		CauseVoteNotTransferable, Unprotected,
-		"an operator must fence a failed corosync node before another node gets the quorum device's vote. This " +
+		"if a corosync node fails, an operator must fence it. " +
+			"Until then, no other node gets the quorum device's vote. This " +
 			"happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
 		"test the fence devices and set `fencing: proactive`, so that the witnesses fence the node. " +
 			"Alternatively, switch to the `ffsplit` algorithm. " +
-			"A third option applies only to `lms` with `wait_for_all` turned off in corosync.conf. " +
-			"In that case, set `wait_for_all: no` in the cluster's Quorate configuration too. " +
-			"Otherwise, Quorate assumes that it is on",
+			"With `lms`, Quorate assumes by default that `wait_for_all` is on. " +
+			"Set `wait_for_all: no` in the cluster's Quorate configuration only if it is off in corosync.conf",
 	},
 	{
 		CauseUnconfiguredNode, Unprotected,
-		"a corosync node has a vote but is not a configured member, so the witnesses cannot fence it",
+		"a corosync node has a vote but is not a configured member. The witnesses therefore cannot fence it",
 		"add the node's host and node ID to the cluster's `members`, or remove the node from corosync.conf",
 	},
 	{CauseSwitchover, Switchover, "a switchover to another member is in progress", ""},
 	{
 		CauseWitnessIsolated, Suspect,
-		"the reported status may be outdated, because the witness that responded has no contact with a quorum",
+		"the reported status may be outdated. The witness that responded has no contact with a quorum",
 		"query another witness",
 	},
 	{CausePrimaryUnresponsive, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
@@ -282,7 +285,7 @@ var Causes = []CauseInfo{
 		"",
 	},
 	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},
-	{CauseVoteMoving, Failover, "the quorum device is moving its vote to another partition of a corosync cluster", ""},
+	{CauseVoteMoving, Failover, "the quorum device is moving its vote to another corosync partition", ""},
 	{
 		CauseNoPrimaryYet, Down, "the cluster is configured, but no member has tried to become primary yet",
 		"for a Patroni cluster, list the witnesses in `etcd3.hosts` and start Patroni. For a lease cluster, " +
@@ -294,7 +297,7 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseFencingUnconfirmed, Down,
-		"failover is blocked, because the old primary could not be fenced and may still accept writes",
+		"failover is blocked. The old primary could not be fenced and may still accept writes",
 		"fix the fence device, or verify that the host is off and run `witnessctl fence confirm-off HOST`",
 	},
 	{

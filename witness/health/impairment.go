@@ -139,11 +139,12 @@ func (i *Impairment) NextSteps() []api.Remedy {
 			{Text: "a report that the VM generation ID changed can be a false alarm. " +
 				"Override it only if you are sure that the VM was not restored from a snapshot. " +
 				"To do so, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml and restart the witness. " +
-				"This works only if the changed ID is the only sign of a rollback"},
+				"The setting does not help if the witness has found other signs of a rollback"},
 			{
 				Text: "only if the missing witnesses are permanently lost, recover without them as a last resort. " +
 					"Stop all surviving witnesses. Then run the recovery on just one of them. " +
-					"If a survivor was not rolled back, use that survivor instead of " + name + ":",
+					"The data of " + name + " may be outdated, so choose a survivor that was not rolled back, " +
+					"if there is one:",
 				Host:    name,
 				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
 			},
@@ -166,7 +167,7 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		return []api.Remedy{
 			{Text: "decide which machine should run " + name + ", and shut down every other copy of that witness"},
 			{
-				Text: "then, if the only remaining copy does not vote, confirm the move on its machine:",
+				Text: "then, if " + name + " does not vote, confirm the move on the machine that you chose:",
 				Host: name, Command: "witnessd confirm-move",
 			},
 		}

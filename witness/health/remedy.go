@@ -97,13 +97,14 @@ var applianceAlternatives = []struct{ match, text, command string }{
 	},
 	{
 		"witnessd confirm-move",
-		"SENTENCE To confirm, put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition. " +
+		"SENTENCE Power the appliance off. Put a confirm-move.yaml file with the line `witness: NAME` on its " +
+			"QUORATE partition. " +
 			"Then start the appliance",
 		"",
 	},
 	{
 		"witnessd.yaml",
-		"SENTENCE On an appliance, power NAME off, put the edited witnessd.yaml in the `quorate` directory on its " +
+		"SENTENCE On an appliance, power NAME off. Put the edited witnessd.yaml in the `quorate` directory on its " +
 			"QUORATE partition, and power it on again (docs/guides/appliance.md)",
 		"",
 	},
@@ -127,10 +128,12 @@ var applianceAlternatives = []struct{ match, text, command string }{
 		"",
 	},
 	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
-	{"ss -l", "NAME is an appliance, so the extra port belongs to a built-in service. " +
-		"Check whether the other witnesses should have that port open too", ""},
-	{"nft ", "NAME is an appliance and manages its own firewall. Check the firewall rules of the other witnesses for " +
-		"unwanted changes", ""},
+	{"ss -l", "NAME listens on a port that another witness does not. " +
+		"An appliance runs only built-in services, so compare the settings of NAME with those of the other " +
+		"witnesses", ""},
+	{"nft ", "the witnesses have different firewall rules. " +
+		"NAME is an appliance and sets its rules automatically, so look for unwanted changes on the other " +
+		"witnesses", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 

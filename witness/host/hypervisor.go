@@ -115,7 +115,7 @@ func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {
 		v.Add(path+".hypervisor", "remove the key `hypervisor` from device %q. "+
-			"That key marks the BMC or the PDU outlets of a physical hypervisor. "+
+			"On a device, that key names the hypervisor that the device powers off, not where a VM runs. "+
 			"The driver %s cannot power off a hypervisor", d.Name, d.Driver)
 	}
 }

@@ -173,7 +173,7 @@ const epochTokenLifetime = 15 * time.Second
 
 type epochInput struct {
 	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
-	Member  string `query:"member" required:"true" maxLength:"200" doc:"member that the epoch token names as the primary. The request fails if this member is not the primary"`
+	Member  string `query:"member" required:"true" maxLength:"200" doc:"name of the member to get a token for. The request fails if this member is not the current primary"`
 	Nonce   string `query:"nonce" required:"true" minLength:"16" maxLength:"64" doc:"a random string that you generate for each request. It is included in the token to prevent replay attacks"`
 }
 

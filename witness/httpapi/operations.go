@@ -427,8 +427,9 @@ func (a *API) operationTable() map[string][]operation {
 				permission:  access.PermissionKeys,
 				unwatchable: true,
 				register:    serveJSON(a.issueEpochToken),
-				unavailable: errorIf(o.Sign == nil, entry.CodeInvalid, "this witness cannot sign epoch tokens"),
-				summary:     "Get a signed token that names the current primary and its epoch (promotion counter)",
+				unavailable: errorIf(o.Sign == nil, entry.CodeInvalid,
+					"internal error: this witness started without its token signer. Report this as a bug"),
+				summary: "Get a signed token that names the current primary and its epoch (promotion counter)",
 			},
 			{
 				id:         "list-tasks",
@@ -1085,7 +1086,7 @@ func (a *API) operationTable() map[string][]operation {
 				unwatchable: true,
 				register:    serveJSON(a.listBaselines),
 				unavailable: errorIf(o.Baselines == nil, entry.CodeNotFound,
-					"baselines are not available on this witness"),
+					"internal error: this witness started without its baseline measurements. Report this as a bug"),
 				summary: "List the normal values (baselines) measured for network paths and databases",
 			},
 			{

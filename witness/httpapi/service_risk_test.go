@@ -21,7 +21,7 @@ services:
   - {name: shop, depends_on: [cluster:demo, third-party:sso]}
   - {name: payroll, depends_on: [service:shop, cluster:other]}
 `
-	const both = "If third party \"sso\" fails, payroll and shop will be down for an unknown time."
+	const both = `If third party \"sso\" fails, payroll and shop will be down for an unknown time.`
 	must.Contain(t, d.expectStatus(http.StatusOK, "PATCH", "/v1/config?dry_run=1", change, "Who", "admin"),
 		`"added":[`, both, `"removed":[]`)
 	d.expectStatus(http.StatusOK, "PATCH", "/v1/config", change, "Who", "admin")

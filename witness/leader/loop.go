@@ -131,8 +131,10 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 	}
 	if decisionCmd, ok := cmd.(cluster.DecisionCmd); ok {
 		if code := entry.ErrorCode(err); code == entry.CodeRefused || code == entry.CodeInvalid {
-			l.Log.Warn("the final safety check rejected a decision of the Raft leader, so no action was taken",
-				"cluster", decisionCmd.Decision.Cluster, "decided_by_rule", decisionCmd.Decision.Rule, "err", err)
+			l.Log.Warn("the final safety check rejected a planned step, so the step was not taken. "+
+				"The witnesses will evaluate the cluster again automatically",
+				"cluster", decisionCmd.Decision.Cluster,
+				"step_planned_by_rule", decisionCmd.Decision.Rule, "err", err)
 			return false
 		}
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule

@@ -71,10 +71,10 @@ var changeEffects = map[string]string{
 		"second user",
 	"clusters.approval_timeout": "a fencing or switchover request expires if no second user approves it " +
 		"within this time",
-	"clusters.fence_limit": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default), " +
-		"unless an operator overrides the limit",
-	"clusters.fence_window": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default), " +
-		"unless an operator overrides the limit",
+	"clusters.fence_limit": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default). " +
+		"An operator can override the limit",
+	"clusters.fence_window": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default). " +
+		"An operator can override the limit",
 	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
 		"a failover",
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
@@ -87,9 +87,10 @@ var changeEffects = map[string]string{
 	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
 		"Each member keeps using the previous `ttl` until it starts a new session, for example when its agent restarts",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
-	"clusters.self_fencing": "the value `watchdog` requires a hardware watchdog for self-fencing. " +
-		"The value `software` relies on witness-agent even without a watchdog, which risks split-brain. " +
-		"In a cluster with `fencing: self`, a member that cannot self-fence is never promoted",
+	"clusters.self_fencing": "this key sets how a failed primary must stop itself. " +
+		"The default, `watchdog`, requires a hardware watchdog. " +
+		"The value `software` relies on witness-agent, even without a watchdog, which risks split-brain. " +
+		"If the cluster also has `fencing: self`, a member that cannot stop itself this way is never promoted",
 	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
@@ -147,7 +148,7 @@ var changeEffects = map[string]string{
 		"The service's clusters inherit the tier, unless they have their own tier",
 	"services.depends_on": "the status of the service depends on these components. " +
 		"The listed clusters inherit the service's tier, unless they have their own tier",
-	"services.environment": "the risk report and the safety checks of network drills depend on whether the service " +
+	"services.environment": "the risk report and network drill safety checks depend on whether the service " +
 		"is in production",
 	"services.residency": "only members in the allowed jurisdictions can be promoted. A primary that is already " +
 		"running in another jurisdiction is not stopped",

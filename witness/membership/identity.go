@@ -187,10 +187,15 @@ func (tx Tx) applyCA(c CA) {
 	isKeySealed := entry.SealedVersion(c.Key) != 0
 	hasPlaintextGossipKey := c.GossipKey != "" && entry.SealedVersion(c.GossipKey) == 0
 	switch {
-	case !isValidSize || !isKeySealed || hasPlaintextGossipKey:
+	case !isValidSize:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"cannot store the certificate authority (CA) of the witnesses. "+
-				"The CA data is incomplete, too large or unencrypted")
+				"The CA certificate is missing, or the certificate and keys exceed %d bytes", 20*entry.MaxKeyText)
+		return
+	case !isKeySealed || hasPlaintextGossipKey:
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"cannot store the certificate authority (CA) of the witnesses. "+
+				"A key was not encrypted for storage. This is an internal error, so report it as a bug")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
 		tx.Err = entry.Errorf(entry.CodeConflict,

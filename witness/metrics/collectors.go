@@ -98,7 +98,7 @@ func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connl
 // ID. The drift check compares the witnesses with each other.
 func NewDriftCollector(found func() []drift.Difference) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
-		"drift_findings": newGauge("Number of problems found on the witnesses, such as expiring certificates or "+
+		"drift_findings": newGauge("Number of problems found on the witnesses. Examples are expiring certificates and "+
 			"settings that differ (drift). "+
 			"The 'id' label names the kind of problem.", "id"),
 	}, func(put sink) {

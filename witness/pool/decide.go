@@ -122,7 +122,7 @@ func evaluateTarget(v View, p *Pool, t *TargetState) (up bool, reason string) {
 			time.Duration(p.Spec.HoldDown),
 		)
 	}
-	return up, fmt.Sprintf("the health check fails on %d of %d witnesses (%s)", downVotes, votes, detail)
+	return up, fmt.Sprintf("the health check fails on %d of %d witnesses. Details: %s", downVotes, votes, detail)
 }
 
 // chooseTargets returns the targets that DNS should return, given the healthy targets in up, and an
@@ -212,7 +212,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 	}
 	// Before the pool's first decision (Index 0), there is no earlier choice to keep.
 	if !isCurrentHealthy || best >= current || p.Index == 0 {
-		return best, fmt.Sprintf(" (priority %d). No healthy target has a better priority", best)
+		return best, fmt.Sprintf(" (priority %d, the best among the healthy targets)", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:

@@ -100,7 +100,8 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",
-			"cannot pause execution %d, because all of its remaining steps would run even during a pause. %s",
+			"cannot pause execution %d, because none of its remaining steps can be delayed. "+
+				"A pause never delays steps that are running, time-sensitive, or needed for cleanup or routing. %s",
 			execution.ID, advice)
 	case left <= 0:
 		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. "+

@@ -117,9 +117,9 @@ func TestRules(t *testing.T) {
 	r.standbys[0].Lag = 0
 	r.expectRefusal(recovery.StartRequest{Plan: "app"}, "rule.db-first", "at south before step \"switchover-app\"",
 		"db has its primary at north")
-	r.expectRefusal(siteToSouth, "rule.one-stays", "requires at least 1 of its clusters to have the primary "+
+	r.expectRefusal(siteToSouth, "rule.one-stays", "requires at least 1 of 2 clusters to have the primary "+
 		"at north after step "+
-		"\"switchover-app\". At that point, ", "Clusters that qualify: 0 of 2")
+		"\"switchover-app\". 0 of 2 clusters would comply. Predicted state: ")
 	r.expectRefusal(recovery.StartRequest{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare",
 		"db has no available replica")
 
@@ -127,7 +127,7 @@ func TestRules(t *testing.T) {
 	r.run(id, time.Second)
 	r.standbys[0].Lag = time.Minute // The lag grows while the plan waits for the old TTL to expire.
 	must.Contain(t, r.expectEnd(id, recovery.Stopped, "nn").Reason.String(),
-		"step drain-pool failed. Cause: rule close")
+		`step drain-pool failed. Cause: rule "close"`)
 }
 
 func TestValidateReturnsAllErrors(t *testing.T) {

@@ -35,7 +35,7 @@ func TestTwoPlansCannotBreakOneRule(t *testing.T) {
 	first := r.startExecution(recovery.StartRequest{Plan: "move-app"})
 	second := r.startExecution(recovery.StartRequest{Plan: "move-db"})
 	r.expectEnd(first, recovery.Completed, "sn")
-	must.Contain(t, r.expectEnd(second, recovery.Stopped, "sn").Reason.String(), "rule one-stays")
+	must.Contain(t, r.expectEnd(second, recovery.Stopped, "sn").Reason.String(), `rule "one-stays"`)
 }
 
 func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
@@ -153,7 +153,7 @@ plans:
 `
 	const freeze = `freezes: [{name: year-end, during: ["2020-01-01..2099-12-31"], clusters: [db], reason: test}]`
 	for want, prepare := range map[string]func(*fixture){
-		"rule one-stays": func(*fixture) {},
+		`rule "one-stays"`: func(*fixture) {},
 		"year-end": func(r *fixture) {
 			r.MustApply(witness.Configure{Config: parseConfig(t, plans[strings.Index(plans, "plans:"):]+freeze)})
 		},

@@ -117,19 +117,19 @@ func (w *projection) evaluateRule(rule *RuleSpec, step *StepSpec, target string)
 	if rule.Precondition != "" {
 		when = "before"
 	}
-	subject, tally := "each of its clusters", fmt.Sprintf(". Clusters that qualify: %d of %d", met, len(statuses))
+	subject, tally := "each listed cluster", fmt.Sprintf(". %d of %d clusters would comply", met, len(statuses))
 	switch {
 	case len(statuses) == 1:
 		subject, tally = "cluster "+rule.evaluatedClusters()[0], ""
 	case required < len(statuses):
-		subject = fmt.Sprintf("at least %d of its clusters", required)
+		subject = fmt.Sprintf("at least %d of %d clusters", required, len(statuses))
 	}
 	return health.Finding{
 		Rule:    "rule." + rule.Name,
 		Verdict: health.VerdictOf(met >= required),
 		Inputs:  fmt.Sprintf("met=%d at_least=%d", met, required),
-		Text: fmt.Sprintf("rule %q requires %s to %s %s step %q. At that point, %s%s",
-			rule.Name, subject, requirement, when, step.ID, textutil.JoinFirst(statuses, 5), tally),
+		Text: fmt.Sprintf("rule %q requires %s to %s %s step %q%s. Predicted state: %s",
+			rule.Name, subject, requirement, when, step.ID, tally, textutil.JoinFirst(statuses, 5)),
 	}
 }
 
@@ -224,8 +224,9 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at last report; no postgres entry in `endpoints` has measured "+
-			"the time lag or sync state", textutil.FormatCount(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at last report; time lag and sync state are unknown, because "+
+			"there is no postgres entry in `endpoints` or no current measurement",
+			textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
 	if s.Sync {

@@ -254,7 +254,7 @@ func (w *stepGraph) hostsOffAfter(step *StepSpec, spec *cluster.ClusterSpec) map
 			return mayBeSameHost && w.runsAfter(powerOn, other)
 		})
 		if !isReversed {
-			off[cmp.Or(other.Host, "the host that step `"+other.ID+"` fences")] = true
+			off[cmp.Or(other.Host, "whichever host step `"+other.ID+"` fences")] = true
 		}
 	}
 	return off

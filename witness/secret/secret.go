@@ -117,9 +117,9 @@ func (s *Keyring) DataKeyVersion() uint64 {
 func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"another rotation may have finished first. This one would create key version %d, but the next version is "+
+			"another rotation may have finished first. Key version %d was requested, but the current version is "+
 				"%d. Check `witnessctl secrets status` before you try again",
-			c.Version, tx.State.DataKeyVersion()+1)
+			c.Version, tx.State.DataKeyVersion())
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {

@@ -49,8 +49,8 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	if errors.Is(cause, errFailedOver) {
 		return fmt.Errorf("cannot undo the adoption of %s: %s.\n"+
-			"To see which server is now the primary, run `witnessctl cluster show %[1]s`.\n"+
-			"The pair may be left without automatic failover",
+			"The adoption is incomplete, so the pair may be left without automatic failover.\n"+
+			"To see the current primary and any remaining problems, run `witnessctl cluster show %[1]s`",
 			p.report.Cluster, strings.TrimSuffix(cause.Error(), "."))
 	}
 	return fmt.Errorf("cannot undo the adoption of %s. The pair may be left without automatic failover.\nThe "+

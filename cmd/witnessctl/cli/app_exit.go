@@ -148,10 +148,10 @@ func (a *app) printAPIError(err error, e *api.Error) {
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
 		fmt.Fprintf(a.err,
-			"  Despite this error, the witnesses may have accepted the request earlier. It could still start at any "+
-				"time "+
-				"before %s.\n"+
-				"  To retry without the risk of running the request twice, repeat the command with --key %s\n",
+			"  Despite this error, the witnesses may have accepted the request. "+
+				"It could still start at any time before %s.\n"+
+				"  The request's idempotency key prevents it from running twice. "+
+				"To retry, repeat the command with --key %s\n",
 			formatTime(e.Deadline), escape.Line(e.Key))
 	}
 	if e.Explain != "" && !strings.Contains(e.Message, "`"+e.Explain+"`") {

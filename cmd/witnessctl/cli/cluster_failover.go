@@ -38,16 +38,16 @@ What happens depends on the state of the cluster:
   failover blocked      the command prints the cause and the next step
 
 The command is refused if no replica can be promoted, or if the cluster is in maintenance
-mode. The command does not power off the host if the host has no working fence device, or if
-the host also runs another cluster's primary.
+mode. It also exits with an error, and leaves the host on, if the host has no working fence
+device or runs another cluster's primary.
 
 The safety rule fence.primary normally forbids powering off a running primary. This command
 overrides that rule, and records the override in the audit log. If no fence device confirms
 the power-off, verify yourself that the host is off, and then run "witnessctl fence confirm-off".
 
 If the fence device has never been tested with a real power-off, the failover may also
-wait for the primary's lease to expire. The command fails if the primary keeps renewing
-its lease, or if the failover is blocked.
+wait for the primary's lease to expire. If the lease keeps being renewed, the primary is still
+running, and the command fails. The command also fails if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".
@@ -255,9 +255,9 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 				c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
-			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s. "+
-				"A manual failover must pass the same checks as an automatic one",
-				c.Name, forecastReason(view.Forecast.Summary))
+			failoverRefusal("cannot fail over %s. A manual failover must pass the same checks as an automatic one. "+
+				"If the primary's host %s failed now, no replica would be promoted. %s",
+				c.Name, c.PrimaryHost, forecastReason(view.Forecast.Summary))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. The cluster "+
 			"has the status `suspect`. Reason: %s. Pass --force to power off %s anyway",
@@ -357,7 +357,7 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is off, the lease of %s will expire (TTL %s). The witnesses then retry the failover "+
+		fmt.Fprintf(w, "If %s is off, the lease of %s will expire (TTL %s).\nThe witnesses then retry the failover "+
 			"automatically.\n"+
 			"If %[2]s is still running and renews its lease, it remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
@@ -520,7 +520,7 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 	r.Epoch = c.Epoch
 	if r.Host != "" {
 		r.NextSteps = []api.Remedy{{
-			Text:    "power on " + r.Host + " again. " + cluster.DescribeRejoinLoss(r.PreviousPrimary) + ":",
+			Text:    cluster.DescribeRejoinLoss(r.PreviousPrimary) + ". When you are ready, power on " + r.Host + ":",
 			Command: "witnessctl fence on " + r.Host + " --reason 'back in service'",
 		}}
 	}

@@ -387,7 +387,7 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	options := &startOptions{requestOptions: &requestOptions{wait: true, timeout: t.timeout}, yes: true}
 	options.To = member
 	preview := api.StartExecutionRequest{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
-	err := t.awaitWithGrace(ctx, "the cluster to be ready to move the primary to another host",
+	err := t.awaitWithGrace(ctx, "the cluster to be ready to move the primary",
 		switchoverGrace, func() (obstacle, error) {
 			var body api.ExecutionBody
 			if err := t.app.send(ctx, postCall(target, preview).asRepeatable(), &body); err != nil {

@@ -82,6 +82,6 @@ func TestFencingTestDoesNotPrintABriefRefusal(t *testing.T) {
 			`{"role":"replica","state":"running","tags":{"nofailover":true}}`, fx.memberLease("pg"+n)))
 	}
 	out := fx.runCommand("cluster test-fencing demo --yes --timeout 100ms")
-	must.Contain(t, out, "Waiting for the cluster to be ready to move the primary to another host.\n", "Last state: ",
+	must.Contain(t, out, "Waiting for the cluster to be ready to move the primary.\n", "Last state: ",
 		"nofailover")
 }

@@ -139,11 +139,15 @@ not started. The exit code is 0 only if the request was canceled before it chang
 				short:    "List past power actions with their requester, reason and result",
 				long: `List past power actions with their requester, reason and result.
 
-The outcome "unconfirmed" ("unknown" in JSON and YAML) means that the host may be on or off.
-
-If the outcome includes "not carried out", no fence device executed the power command.
-For example, the devices were unreachable or the request was canceled. JSON and YAML show
-"refused" for both "not carried out" and "unconfirmed (not carried out)".`,
+Outcomes of actions that did not succeed:
+  unconfirmed
+      The host may be on or off. JSON and YAML show "unknown".
+  not carried out
+      No fence device executed the power command. For example, the devices were
+      unreachable or the request was canceled. JSON and YAML show "refused".
+  unconfirmed (not carried out)
+      No fence device executed the power command, and the host may be on or off.
+      JSON and YAML show "refused".`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{

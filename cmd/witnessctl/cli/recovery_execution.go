@@ -48,7 +48,10 @@ func (a *app) executionCommand() command {
 				changes: reasonRequired,
 				flags:   a.respondToApprovalStep("approve"),
 				short:   "Approve a waiting step of a running recovery plan or drill",
-				long: executionHelp + "\n\nThe user who started the execution cannot approve its steps.\n\n" +
+				long: "Approve a waiting step, so that the execution can continue.\n" + executionHelp +
+					"\n\nThe user who started the execution cannot approve its steps.\n\n" +
+					"By default, the command then follows the execution. The exit code therefore also covers\n" +
+					"later steps, which may need another approval or power off a host.\n\n" +
 					powerExitHelp,
 				example: "  witnessctl execution approve 412 --reason 'checked the application' --ticket CHG-4711",
 			},

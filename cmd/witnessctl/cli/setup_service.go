@@ -72,7 +72,7 @@ func findDaemon() (string, error) {
 	}) {
 		return "", fmt.Errorf("the systemd service cannot access %s. Home and temporary directories are hidden from "+
 			"the service. Copy witnessd and witnessctl to /usr/local/bin. Alternatively, add --no-start and run "+
-			"witnessd without the service", program)
+			"witnessd yourself", program)
 	}
 	return program, nil
 }

@@ -219,7 +219,9 @@ func (a *app) replaceWitness(c *cobra.Command) action {
 			if apiErrorCode(err) != api.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
-			fmt.Fprintln(a.err, "The replacement has not finished. Retrying automatically. Last error:", err)
+			// The witness's advice to repeat the command applies only after the last attempt.
+			fmt.Fprintln(a.err, "The replacement has not finished. Retrying automatically. Last error:",
+				strings.Replace(err.Error(), ", and repeat the command", "", 1))
 			if !retry.Sleep(ctx, 2*time.Second) {
 				return err
 			}

@@ -212,8 +212,8 @@ func (u *rollingUpgrade) retryTransient(ctx context.Context, step func() error) 
 		}
 		if lastPrinted != err.Error() {
 			lastPrinted = err.Error()
-			fmt.Fprintf(u.err, "The upgrade is blocked by this problem, and will be retried automatically:\n  %s\n",
-				lastPrinted)
+			fmt.Fprintf(u.err, "The upgrade is blocked. Waiting up to %s for this problem to be resolved:\n  %s\n",
+				u.retryTimeout, lastPrinted)
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
 			return ctx.Err()

@@ -89,8 +89,10 @@ func newSkipEntryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "skip-entry --index INDEX --term TERM",
 		Short: "Skip a Raft log entry that crashes every witness",
-		Long: `Run skip-entry on every witness, with the Raft index and term from the crash message. Then
-start the witness, unless a service manager such as systemd restarts it.
+		Long: `Skip a Raft log entry that crashes the witnesses each time they try to apply it.
+
+Run skip-entry on every witness, with the Raft index and term from the crash message. Then
+start every witness that has crashed or exited, unless systemd or another service manager does so.
 
 To run the command on a witness that has not crashed, add --force. That witness then
 exits, and does not vote or serve clients again until the Raft log entry is skipped or you
@@ -104,9 +106,9 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry to skip, from the crash message")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry to skip, from the crash message")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"skip the entry without the agreement of these permanently lost witnesses. This is safe only if they always "+
-			"ran the same Quorate version as the other witnesses. A different version may have applied the entry "+
-			"without crashing, and skipping the entry would then lose that change")
+		"names of permanently lost witnesses, separated by commas. The entry is skipped without their agreement. "+
+			"This is safe only if they always ran the same Quorate version as the other witnesses. Otherwise they "+
+			"may have applied the entry, and skipping it would lose that change")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command. This is possible only until the witnesses have agreed to skip the entry")
 	force := c.Flags().Bool("force", false,
@@ -126,9 +128,10 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 			return "", err
 		}
 		if !crashed && !*force {
-			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If entry "+
-				"%d crashes other witnesses, repeat this command with --force. Then run skip-entry on every other "+
-				"witness. With --force, %[1]s stops voting and serving clients until the entry is skipped",
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. "+
+				"An entry is skipped only after you have run skip-entry on every witness, including healthy ones. "+
+				"If entry %d crashes other witnesses, repeat this command with --force. "+
+				"With --force, %[1]s stops voting and serving clients until the entry is skipped",
 				cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+

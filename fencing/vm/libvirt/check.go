@@ -59,7 +59,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			readiness.AddError(fmt.Errorf("the VM cannot be fenced because of an error on %w", err))
 		} else if err != nil {
 			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
-				"Every hypervisor that can run the VM must stay in `url`. The check failed on %w", err))
+				"Do not work around this by removing a hypervisor from `url` while it can run the VM. "+
+				"The check failed on %w", err))
 		}
 	}
 	if readiness.Ready() {

@@ -211,7 +211,8 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 	}
 	reading.Raw = strings.Join(descriptions, ", ")
 	if len(stalledOn) > 0 { // This comes first, because the evidence shortens the text.
-		reading.Raw = "QEMU may still run after a stop on " + strings.Join(stalledOn, ", ") + ". " + reading.Raw
+		reading.Raw = "QEMU may still run after a stop on " + strings.Join(stalledOn, ", ") +
+			" that was never confirmed. " + reading.Raw
 	}
 
 	// A VM that is active on one hypervisor gets its command even if another one is unreachable.

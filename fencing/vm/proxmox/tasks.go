@@ -54,7 +54,7 @@ func isSuccess(exitStatus string) bool {
 func (e *endpoint) inspectTasks(ctx context.Context, guest resource) (observation, error) {
 	if isActive, err := e.isInBackupJob(ctx, guest); err != nil || isActive {
 		return observation{state: fencing.PowerTransition, summary: "stopped, but the VM's backup is still " +
-			"running"}, err
+			"running and may restart the VM"}, err
 	}
 	path := fmt.Sprintf("%s/tasks?source=all&limit=%d&vmid=%d", nodePath(guest.Node), listLimit, guest.VMID)
 	tasks, err := fetchData[[]task](ctx, e, path)
@@ -98,7 +98,8 @@ func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit i
 	lines, err := fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
 	// The API reports a missing log file as a successful response with this line.
 	if len(lines) == 1 && strings.HasPrefix(lines[0].Text, "unable to open file") && t.isActive() {
-		return nil, responseError{fmt.Errorf("stopped, but an active %s task has no log. Retry later", t.Type)}
+		return nil, responseError{fmt.Errorf("stopped, but an active %s task has no log to show whether it will "+
+			"leave the VM off, so retry later", t.Type)}
 	}
 	return lines, err
 }

@@ -119,7 +119,7 @@ func (d *device) Read(ctx context.Context) (fencing.Reading, error) {
 	reading := resp.Reading
 	if d.mustRepeatOff && reading.State == fencing.PowerOff {
 		reading.State = fencing.PowerUnknown
-		reading.Raw += ", but unconfirmed since Quorate's VM driver restarted"
+		reading.Raw += ", but Quorate's VM driver restarted and lost track of the power-off"
 		reading.Parts = nil // The parts would take precedence over the state.
 	}
 	return reading, err

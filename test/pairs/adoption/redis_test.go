@@ -123,7 +123,8 @@ func TestRedisWithSentinelInEightCommands(t *testing.T) {
 	s.startRedis("bind 0.0.0.0\nprotected-mode no\n", "", "")
 	load := s.startRedisWriter("")
 
-	s.expectFailure(s.guideCommand(redisGuide, adoptHeading), 1, "through the existing Sentinels", "confirm them with --yes")
+	s.expectFailure(s.guideCommand(redisGuide, adoptHeading), 1, "through the existing Sentinels",
+		"confirm them with --yes")
 	s.awaitSentinels()
 	out := s.runGuideCommand(redisGuide, adoptHeading, "cache")
 	must.NoError(t, lab.CheckContains(out,

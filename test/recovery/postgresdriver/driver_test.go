@@ -83,7 +83,7 @@ func TestCanceledCommitCountsAsLost(t *testing.T) {
 	// The standby may have one more write than was acknowledged, if only its response was cut off.
 	survived, _ := strconv.ParseInt(pg2.runSQL("SELECT n FROM quorate.marker"), 10, 64)
 	g.promoteServer(recovery.StepFailover, pg2)
-	loss := g.expectVerify("loss timeline", "", "at commit time that no replica",
+	loss := g.expectVerify("loss timeline", "", "warning that replication was unconfirmed",
 		"Only pg1 has the WAL").Measurement.Loss
 	isCountWrong := loss.Transactions != committed-survived || loss.Transactions < 2 || loss.InDoubt != 1
 	if isCountWrong || loss.Confirmed != committed || loss.Bytes == 0 {

@@ -235,7 +235,10 @@ func (g *Authenticator) RecordRejectedConn(port, reason, from string) {
 func describeRejectedConn(port, reason string) string {
 	switch port {
 	case "join":
-		return "a request to join the witness cluster was refused by rule " + reason
+		if reason == "join.address" {
+			return "a new witness tried to join with the address or name of another witness (rule join.address)"
+		}
+		return "a machine tried to join the witness cluster, and was refused by rule " + reason
 	case "peer":
 		port = "witness-to-witness"
 	case "http":
@@ -244,7 +247,8 @@ func describeRejectedConn(port, reason string) string {
 		port = "Redis Sentinel"
 	}
 	if reason == "rejected by peer" {
-		reason = "the client aborted the TLS handshake, and may not trust the witness's certificate"
+		reason = "the client aborted the TLS handshake, which counts as a refused login; the client may not trust " +
+			"the witness's certificate"
 	}
 	return fmt.Sprintf("a connection to the %s port failed (%s)", port, reason)
 }

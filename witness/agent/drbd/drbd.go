@@ -92,9 +92,9 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"The handler timed out waiting for witness-agent to write its approval to %[1]s. If I/O stays "+
-				"frozen, check that the `PARTS=` line includes drbd in the agent's storage configuration, such as "+
-				"nfs.conf or iscsi.conf (see docs/guides/storage.md)", markerPath, h.Resource)
+				"The agent did not confirm in time that this is safe. If I/O stays frozen, check that `PARTS=` "+
+				"includes drbd in nfs.conf, iscsi.conf or your own storage configuration (see "+
+				"docs/guides/storage.md). The confirmation was expected in %[1]s", markerPath, h.Resource)
 		}
 	}
 }

@@ -48,8 +48,8 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 		return a.acceptEvidence(host.Name, evidence)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. The witnesses also cannot confirm yet that SBD has reset the node. Try "+
-			"again later. SBD status: %s", err, host.SelfFencing.Reason)
+		return fmt.Errorf("%w. The witnesses also cannot confirm yet that SBD has reset the node. If the node is "+
+			"still not fenced later, try again. For reference, %s", err, host.SelfFencing.Reason)
 	}
 	return err
 }

@@ -44,7 +44,7 @@ func (e *unsuccessfulRequestError) Error() string {
 	case api.StatusRefused:
 		text = fmt.Sprintf("the request was refused by rule %s. Reason: %s", e.request.Rule, e.request.Message)
 	case api.StatusFailed:
-		text = "the power action is unconfirmed: " + e.request.Message
+		text = "the power action is unconfirmed, so the host may be on or off. Details: " + e.request.Message
 	}
 	if e.explain != "" {
 		text += ". For details, run `" + e.explain + "`"
@@ -68,7 +68,7 @@ func (a *agent) runPowerAction(ctx context.Context, hosts *hostList, host *api.H
 		isUnsuccessful := errors.As(err, &unsuccessful)
 		if err != nil && !isUnsuccessful && previousErr != nil {
 			// The retry has no result, typically because the time ran out in the middle of it.
-			return fmt.Errorf("%w. The previous attempt failed: %w", err, previousErr)
+			return fmt.Errorf("%w. This was a retry. Result of the earlier request: %w", err, previousErr)
 		}
 		shouldRetry := !a.interactive && isUnsuccessful && unsuccessful.isTemporary()
 		if !shouldRetry {

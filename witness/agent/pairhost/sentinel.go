@@ -103,10 +103,11 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
 		if err != nil {
-			f.Problemf("The Sentinel at %s cannot be queried (%s). It must stop monitoring these servers, or it "+
-				"could start its own failover. If the Sentinel is stopped, start it. If it requires a password, use "+
-				"`--sentinel-login default` to log in as its default user. If it no longer exists, run SENTINEL "+
-				"RESET %s on the other Sentinels.", found[i].Address, err, found[i].Name)
+			f.Problemf("The Sentinel at %s cannot be queried (%s). Quorate needs access to remove this pair from "+
+				"that Sentinel, which could otherwise start its own failover. If the Sentinel requires a password, "+
+				"use `--sentinel-login default` to log in as its default user. If it is stopped, start it. If it no "+
+				"longer exists, run SENTINEL RESET %s on the other Sentinels.",
+				found[i].Address, err, found[i].Name)
 		}
 		for _, address := range peers {
 			found = addSentinel(found, address, found[i].Name)

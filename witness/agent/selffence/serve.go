@@ -242,7 +242,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 	}
 	switch {
 	case request.Term < term.Term:
-		w.sendReply(request.ID, "the request is outdated, because the member has since acquired the lease again")
+		w.sendReply(request.ID, "the self-fencing process ignored an outdated update, which the agent sent for an "+
+			"earlier lease")
 		return
 	case request.Term > term.Term:
 		w.sendReply(request.ID, "self-fencing was triggered when this member was last the primary, and is still "+
@@ -260,8 +261,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		// even if the term has ended.
 		term.group = 0
 	case term.ended || term.mayWrite && now >= term.Deadline:
-		w.sendReply(request.ID, "the request came too late. The lease was not renewed in time, or the member has "+
-			"already started to step down")
+		w.sendReply(request.ID, "the agent contacted the self-fencing process too late. The lease was not renewed in "+
+			"time, or the member has already started to step down")
 		return
 	case request.Group != nil:
 		term.group = *request.Group

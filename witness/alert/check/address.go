@@ -189,8 +189,8 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 	fix := "Add the database's credentials to an entry under `endpoints` or to a health check. " +
 		"The witness needs them to identify the server"
 	if p.cluster.Traits().PatroniAPI {
-		fix = "To let the witness identify the server, make sure that Patroni's REST API listens on this address " +
-			"and reports that PostgreSQL is running. Alternatively, add PostgreSQL credentials to an entry under " +
+		fix = "Make sure that Patroni's REST API listens on this address and reports that PostgreSQL is running. " +
+			"The witness can then identify the server. Alternatively, add PostgreSQL credentials to an entry under " +
 			"`endpoints` or to a health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,

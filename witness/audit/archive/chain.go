@@ -48,7 +48,7 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
 			return nil, fmt.Errorf("the file was edited or is damaged. This line says that events %d to %d were not "+
-				"archived. A valid gap would run forward from the next event, which is %d",
+				"archived. That range must start at the next expected event, %d, and must not end before it",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

@@ -77,8 +77,8 @@ func (w *worker) recordProgress(ctx context.Context, progress audit.RecordForwar
 	defer cancel()
 	_, err := w.Node.Propose(ctx, progress)
 	if err != nil && ctx.Err() == nil {
-		w.Log.Info("the delivery progress of an audit collector may not have been saved. The collector may receive "+
-			"some events twice",
+		w.Log.Info("an update of an audit collector's delivery progress failed. Unless newer progress is saved, the "+
+			"collector may receive some events twice",
 			"collector", w.spec.Name, "err", err)
 	}
 	return err == nil

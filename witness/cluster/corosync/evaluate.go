@@ -171,18 +171,20 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 			why = fmt.Sprintf("%s has not yet confirmed that it has stopped using the vote", name)
 		case node.Session != nil: // The node has neither won nor lost yet.
 			why = fmt.Sprintf(
-				"%s may still be using the vote. The nodes do not agree on the cluster membership yet", name,
+				"%s may still be using the vote. The witnesses are waiting for the nodes to agree on the cluster "+
+					"membership", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is disconnected from the witnesses, and may still be using an earlier vote. "+
-				"No partition gets the vote until %[1]s reconnects or is confirmed off",
+			why = fmt.Sprintf("%[1]s is disconnected from the witnesses, and may still be using an earlier vote in a "+
+				"different partition. No partition gets the vote until %[1]s reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected, but keeps the quorum device's vote until it is confirmed off. "+
-				"With the algorithm `%s` and corosync's `wait_for_all`, the vote never expires. To power off the "+
-				"node's host, run `witnessctl fence off %s`. Quorate assumes that `wait_for_all` is on. "+
-				"Set `wait_for_all: no` in Quorate only if corosync.conf has `wait_for_all: 0`",
+				"With the algorithm `%s`, the vote never expires if corosync's `wait_for_all` is on, which Quorate "+
+				"assumes. To let the vote move now, power off the node's host with `witnessctl fence off %s`. "+
+				"For future failures, set `wait_for_all: no` in Quorate, but only if corosync.conf has "+
+				"`wait_for_all: 0`",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected from the witnesses "+
@@ -264,8 +266,8 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
 		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. Node %[1]s is "+
-			"disconnected from the witnesses, but may still have quorum, because it keeps the quorum device's vote. "+
-			"Once the host is off, the vote goes to %[3]s",
+			"disconnected from the witnesses, but may still have quorum. The vote that it last received from the "+
+			"quorum device does not expire. Once the host is off, the vote goes to %[3]s",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)
@@ -436,8 +438,8 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 			"That node is one of the active nodes (%[2]s) and may be running resources",
 			member, c.Primary, c.Name)
 	case isProtected:
-		text = fmt.Sprintf("powering off %[1]s could leave cluster %[2]s without quorum. "+
-			"The quorum device is moving its vote to that node",
+		text = fmt.Sprintf("powering off %[1]s could leave cluster %[2]s without quorum. That node is in the "+
+			"partition that was chosen to keep running, and is waiting for the quorum device's vote",
 			member, c.Name)
 	}
 	return !isProtected, health.Finding{Rule: "fence.primary", Verdict: health.VerdictOf(!isProtected), Text: text}

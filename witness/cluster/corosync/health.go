@@ -52,8 +52,8 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
-			"no node of cluster %s would be able to take over. The qdevice heuristics fail on %s. "+
-				"Current state: the quorum device votes for %s",
+			"no node of cluster %s would be able to take over. The qdevice heuristics fail on %s. Failing heuristics "+
+				"count against a node when the cluster splits. Current state: the quorum device votes for %s",
 			c.Name, nodeNames(c.Spec, failing), c.Primary)
 		h.NextSteps = []api.Remedy{{
 			Text: "find out why the heuristics (the node's health checks) fail. They may reject a node that is in " +
@@ -72,8 +72,9 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices. " +
 				"The witnesses then fence a failed node themselves"},
 			{Text: "option 2: set `algorithm: ffsplit` for the quorum device in corosync.conf"},
-			{Text: "option 3 is safe only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`. Set the " +
-				"matching `wait_for_all: no` in Quorate. A failed node then loses the vote after a timeout"},
+			{Text: "option 3: set `wait_for_all: no` in Quorate, but only if corosync.conf has both `algorithm: lms` " +
+				"and `wait_for_all: 0`. Otherwise this option is unsafe. With this setting, a failed node loses the " +
+				"vote after a timeout"},
 		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
@@ -160,8 +161,8 @@ func CheckVoting(c *cluster.Cluster) error {
 	case len(disconnected) > 0:
 		return fmt.Errorf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
-		return fmt.Errorf("all nodes are connected, but none of them has been given the vote. For details, "+
-			"run `witnessctl cluster explain %s`", c.Name)
+		return fmt.Errorf("all nodes are connected, but the witnesses have not yet settled which nodes may keep "+
+			"running. For details, run `witnessctl cluster explain %s`", c.Name)
 	}
 	return nil
 }
@@ -203,8 +204,8 @@ func DescribeNoVote(s *cluster.Registry, c *cluster.Cluster) string {
 	why := textutil.ErrorText(CheckVoting(c))
 	for i := range c.Spec.Members {
 		if m := &c.Spec.Members[i]; isRunningOutsideCluster(s, c, m) {
-			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. Check that its "+
-				"resources are stopped, or they may be running on two nodes",
+			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. Its resources may be "+
+				"running on two nodes, so check that they are stopped on that host",
 				m.Name)
 		}
 	}
@@ -233,10 +234,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
 			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. Otherwise, its virtual IP or "+
-				"database may be active on two nodes, because Pacemaker restarts the resources of a fenced node "+
-				"elsewhere. If Pacemaker shows the node as fenced, stop its resources or power off its "+
-				"host:", spec.Name), "",
+			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. If not, check whether Pacemaker "+
+				"shows the node as fenced although it kept running. In that case, its virtual IP or database may be "+
+				"active on two nodes. Stop its resources or power off its host:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
 			builder.AddIneligible(spec, "is not connected")

@@ -167,8 +167,8 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 		duration, basis := f.estimateTime(t)
 		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
 		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
-			prediction += ". All clusters in the colocation group fail over to the same host. That host must have " +
-				"the most up-to-date replica of each cluster"
+			prediction += ". This cluster and the clusters colocated with it can only fail over to the same host. " +
+				"That host must have the most up-to-date replica of each cluster"
 		}
 		if t.waitsForDeviceTest() {
 			_, _, steps := t.before.State.UntestedHosts(t.original.Name)
@@ -204,7 +204,8 @@ func (t *trial) describeBlocker() string {
 	case c.Settings.Pause:
 		return "the cluster is in maintenance mode"
 	case t.verdict.DecisiveRule == ruleUnfencedNode:
-		return "the quorum device could not vote for the surviving nodes until an operator fences the failed node"
+		return "the failed node would keep the quorum device's vote until an operator fences it. With the current " +
+			"setup, the witnesses would not do so automatically"
 	case c.Primary == "":
 		return "no member could be promoted" + t.describeIneligibleMembers()
 	case !c.LacksLivePrimary():

@@ -117,8 +117,8 @@ func (s *Scenario) addCorosyncFencing(f *Forecast, t *trial, assessment *cluster
 	if t.fencedAfter > 0 {
 		s.Seconds = t.fencedAfter.Round(100 * time.Millisecond).Seconds()
 	}
-	s.Summary += fmt.Sprintf(" Pacemaker could start to recover resources about %.0f s after the failure, "+
-		"once %s is fenced.", s.Seconds, t.host)
+	s.Summary += fmt.Sprintf(" Pacemaker would also wait until %[2]s is fenced, so it could start to recover "+
+		"resources about %.0[1]f s after the failure.", s.Seconds, t.host)
 }
 
 // assessFailure returns the assessment that the health status uses for the trial's failure. Unlike

@@ -93,7 +93,7 @@ func (m *MemberUpdate) FindCluster(s *cluster.Registry) (*cluster.Cluster, *entr
 func (m *MemberUpdate) SessionEndedError() *entry.Error {
 	return entry.Refusedf(api.RuleLeaseEnded,
 		"the session of %s in cluster %s has ended. "+
-			"witness-agent opens a new session with the witnesses automatically. "+
+			"If the member uses witness-agent, the agent opens a new session automatically. "+
 			"If you use your own lease API client, stop the service and release the lease with the old session ID. "+
 			"Then acquire the lease again with a new session ID",
 		m.Member, m.Lease)

@@ -144,7 +144,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 	// until self-fencing would have stopped the old boot, and makes a power-off unnecessary.
 	if awaitsReleaseAfterReboot(s, c, now) {
 		wait(api.RuleLeaseDeferred,
-			"%s has rebooted and does not need to be fenced. The lease of cluster %s will be released shortly",
+			"%s has rebooted and does not need to be fenced. The lease of cluster %s will be released after a "+
+				"short safety wait. An eligible member can then be promoted",
 			pending.Host, c.Name)
 		return
 	}
@@ -164,9 +165,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 		// Members that were all cut off come back one by one, so the primary may be about to
 		// return.
 		wait(cluster.RuleSettle,
-			"the failover of %s waits briefly in case the primary reconnects. "+
-				"Primary %s has %s to report that it has stopped. "+
-				"Otherwise %s will be fenced",
+			"the failover of %s waits briefly, because fencing may be unnecessary. Primary %s has %s to reconnect "+
+				"and to report that it has stopped. Otherwise %s will be fenced",
 			c.Name, c.Primary, cluster.SettleTime(c.Settings), pending.Host)
 		recordBlockingRule(eval)
 	case now < pending.Since.Add(time.Duration(c.Spec.GracePeriod)):
@@ -177,7 +177,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 		// An untested device might power off another machine, so its result proves nothing while
 		// the primary may still be serving.
 		wait(testedFinding.Rule,
-			"%s will not be fenced until the primary's lease TTL has run out. The witnesses wait because %s",
+			"%s will not be fenced until the primary's lease TTL has run out. By then, the primary should have "+
+				"stopped itself. The witnesses wait because %s",
 			pending.Host, testedFinding.Text)
 	case leading.Attempts > 0 && (leading != pending || now < pending.RetryAt):
 		// Another cluster on the host makes the attempts, or the next attempt is not due yet.
@@ -325,8 +326,8 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 		if ok, f := ruleCandidate(s, other); !ok {
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
-				Text: fmt.Sprintf("fencing %[1]s would cause an outage of another cluster. "+
-					"The host also runs the healthy primary of %[2]s, which cannot fail over. Status of %[2]s: %[3]s",
+				Text: fmt.Sprintf("fencing %[1]s would cause an outage of another cluster. The host also runs the "+
+					"healthy primary of %[2]s, which must be able to fail over first. Problem to fix in %[2]s: %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}

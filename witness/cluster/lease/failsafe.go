@@ -217,11 +217,10 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. "+
-			"Failsafe mode keeps it running as long as it can reach its replicas. "+
-			"The witnesses cannot check those replicas, because they were removed from Quorate's configuration "+
-			"or reinstalled. The old replicas may still be running. "+
-			"A failover must wait until %[1]s reports that it has stopped, or its host is confirmed off",
+		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. Failsafe mode keeps it running "+
+			"as long as it can reach its replicas. Those replicas were removed from Quorate's configuration or "+
+			"reinstalled, so the witnesses cannot tell whether it still reaches them. A failover must wait until "+
+			"%[1]s reports that it has stopped, or its host is confirmed off. The old replicas may still be running",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
@@ -245,12 +244,13 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". However, in failsafe mode the replicas can keep the primary running for longer. "+
-			"The failover waits for an automatic report from %s that it has stopped doing so",
+		e.Reason += fmt.Sprintf(". However, in failsafe mode the primary keeps running as long as its replicas "+
+			"acknowledge it. The failover waits until %s automatically reports that it no longer acknowledges the "+
+			"primary",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
-		e.Reason += ". However, in failsafe mode the replicas may have granted the primary extra time. " +
-			"The failover also waits for that time to run out"
+		e.Reason += ". However, in failsafe mode the primary may run longer, until its replicas' last acknowledgment " +
+			"expires. The failover also waits for that expiry"
 	}
 }
 

@@ -427,8 +427,8 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	// Rule 1: The member has read its own position after the epoch ended.
 	if candidate.Report.After != c.Epoch {
 		return fmt.Errorf("it has not reported a fresh replication position since the old primary lost its role. "+
-			"witness-agent does so automatically. "+
-			"If you use your own lease API client, read the position again and send it with `after: %d`",
+			"Wait for the agent to report it. If you use your own lease API client, read the position again and send "+
+			"it with the current epoch, `after: %d`",
 			c.Epoch)
 	}
 
@@ -607,7 +607,8 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 			continue
 		}
 		if err := checkAllMembersReported(s, grouped, grouped.Spec.MemberOn(host).Name); err != nil {
-			return fmt.Errorf("the colocated cluster %s cannot promote its member on %s. Cause: %w",
+			return fmt.Errorf("the colocated cluster %s cannot promote its member on %s. That member is not "+
+				"eligible: %w",
 				grouped.Name, host, err)
 		}
 	}

@@ -30,9 +30,9 @@ func ValidateReport(r *MemberReport) *entry.Error {
 	}
 	if _, isListed := r.Position[r.CurrentHistory]; r.CurrentHistory != "" && !isListed {
 		return entry.Errorf(entry.CodeInvalid,
-			"the agent's status report was rejected, because its `current_history` is invalid. "+
-				"The value %q is not a key of the report's `position`. Fix the driver or client that produces "+
-				"the report",
+			"the agent's status report was rejected, because its `current_history` is invalid. That field must name "+
+				"one of the entries in the report's `position` map, which has no entry %q. Fix the driver or client "+
+				"that produces the report",
 			r.CurrentHistory)
 	}
 	for history := range r.Position {

@@ -117,7 +117,7 @@ func TestAGroupStaysTogether(t *testing.T) {
 	env.expectAcquire("two/a", ready, "the colocated cluster one must fail over to the same host. "+
 		"The member of one on a is not eligible: it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
-	env.expectAcquire("one/a", ready, "the primary of cluster two is on b. This cluster")
+	env.expectAcquire("one/a", ready, "the primary of cluster two is on b. All primaries of the colocation group")
 	env.expectAcquire("one/b", ready, "holds")
 
 	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})

@@ -222,8 +222,8 @@ func checkBootstrap(c *cluster.Cluster, replica *Replica) error {
 			own.History, own.Seqno, vote.History, vote.Seqno)
 	case own.Seqno == other.Seqno && vote.Owner == peer.Member:
 		// A bootstrap command of that member's previous agent may still be running.
-		return fmt.Errorf("%s is preferred. Both members have the same data, but %[1]s may already be bootstrapping "+
-			"the Galera cluster. The witnesses have allowed %[1]s to run alone", peer.Member)
+		return fmt.Errorf("%s may already be bootstrapping the Galera cluster. The witnesses allowed %[1]s to run "+
+			"alone, and keep that choice while both members have the same data", peer.Member)
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 		advice = "Patroni is allowed to promote " + strings.Join(eligible, " or ") +
 			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
 	}
-	eval.Conclude("race.won", "%s has had no primary since %s lost that role. Details: %s. %s",
+	eval.Conclude("race.won", "%s has had no primary since %s lost that role. Details about %[2]s: %[3]s. %[4]s",
 		c.Name, c.LastPrimary, c.LastRelease.Describe(),
 		advice)
 	// DryRunEntry is set once this is in the log, so it is not recorded at every evaluation.

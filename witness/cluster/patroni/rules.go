@@ -146,7 +146,8 @@ func checkCandidatePromotable(view cluster.View, c *cluster.Cluster) (bool, heal
 	}
 	return false, health.Finding{
 		Rule: rulePromotable, Verdict: health.No,
-		Text: fmt.Sprintf("no replica would be able to acquire the leader key of %s. Fencing %s would not help. %s",
+		Text: fmt.Sprintf("no replica would be able to acquire the leader key of %s. Fencing the primary's host %s "+
+			"would not help. %s",
 			c.Name,
 			c.PrimaryHost, cluster.FormatIneligibleList(ineligible)),
 	}
@@ -160,7 +161,7 @@ func checkCanAcquireLeaderKey(view cluster.View, c *cluster.Cluster, m *cluster.
 		return errors.New(err.Msg)
 	}
 	if !registry.IsInClusterQuota([]byte(c.Spec.Prefix()+"leader")) && registry.KV.Size() > cluster.SharedQuota {
-		return errors.New("the witnesses' key-value store is full, so the leader key cannot be written. " +
+		return errors.New("no member can write the leader key, because the witnesses' key-value store is full. " +
 			"Delete unused etcd keys, or upgrade all witnesses to a version that gives each cluster its own quota")
 	}
 	lease, ok := registry.KV.Lease(m.Lease)

@@ -61,7 +61,7 @@ func (g *hypervisorGuard) powerOff(ctx context.Context, opened fencing.Host) fen
 	res := fencing.Off(ctx, opened, g.fencer.Timing)
 	if g.isObsolete && res.Outcome != fencing.Confirmed {
 		res.Reason = g.spec.Name + " was confirmed off separately in the meantime, so this attempt was abandoned. " +
-			"Result of the abandoned attempt: " + res.Reason
+			"The attempt's own result no longer applies. It was: " + res.Reason
 	}
 	return res
 }
@@ -78,7 +78,8 @@ func (g *hypervisorGuard) checkLevel(ctx context.Context, position int, isOff bo
 	case g.fencer.View == nil || g.fencer.Liveness == nil:
 		return errors.New("it would power off the whole hypervisor, which may still run other VMs")
 	case g.fencer.View().State.LevelHasWrongDevice(g.spec.Name, level):
-		return fmt.Errorf("a device at this level seems to control another machine, not hypervisor %s", hypervisor)
+		return fmt.Errorf("a device at this level seems to control another machine, not hypervisor %s. "+
+			"Check the device's address and wiring", hypervisor)
 	}
 	began := time.Now()
 	if err := g.checkState(hypervisor); err != nil {
@@ -114,8 +115,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("hypervisor %s may still be up and running other VMs, or the VM %s may be running on "+
-			"another hypervisor",
+		return fmt.Errorf("the virtualization platform did not confirm that hypervisor %s is unreachable and "+
+			"that the VM %s can run nowhere else",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",
@@ -139,12 +140,11 @@ func (g *hypervisorGuard) checkState(hypervisor string) error {
 	// The platform cannot verify the ID of a VM on an unreachable hypervisor. The last check shows
 	// that the settings name a VM that really ran there.
 	case state.Location.Hypervisor != hypervisor:
-		return fmt.Errorf("it could power off the wrong hypervisor, because "+
-			"the last device check did not find %s on hypervisor %s", g.spec.Name, hypervisor)
+		return fmt.Errorf("the last device check did not find %s on hypervisor %s, so that may be the wrong "+
+			"hypervisor", g.spec.Name, hypervisor)
 	case state.IsOff() && state.FencedIndex > g.action.Index:
 		g.isObsolete = true
-		return fmt.Errorf("this attempt is obsolete, because %s has been confirmed off separately in the "+
-			"meantime", g.spec.Name)
+		return fmt.Errorf("%s was already confirmed off", g.spec.Name)
 	case g.action.Request == 0 && isReplaced && !isAwaited:
 		return fmt.Errorf("it would stop every VM on hypervisor %s, "+
 			"and no failover depends on this power-off anymore", hypervisor)

@@ -244,7 +244,7 @@ func TestHypervisorIsPoweredOffIfNoStandbyCanBePromotedOtherwise(t *testing.T) {
 		p.node.SetVoters("w1")
 		p.releaseOnSyncReplication(t, `"quorum"`, `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`)
 		p.crash("kvm1")
-		must.Contain(t, powerOff(t, p.fencer, p.node.State()).Reason, "does not need a power-off")
+		must.Contain(t, powerOff(t, p.fencer, p.node.State()).Reason, "no failover depends on this power-off")
 
 		time.Sleep(time.Minute)
 		refusal := p.node.State().CheckPromotion(p.node.DemoCluster(), "pg2")
@@ -260,7 +260,8 @@ func TestHypervisorStaysOnIfAStandbyMayBePromoted(t *testing.T) {
 		p.releaseOnSyncReplication(t, "true", `{"leader":"pg1","sync_standby":"pg2"}`)
 		p.crash("kvm1")
 		time.Sleep(time.Minute)
-		must.Contain(t, p.executePowerOff(t, p.fencer).Reason, "does not need a power-off of hypervisor kvm1")
+		must.Contain(t, p.executePowerOff(t, p.fencer).Reason,
+			"hypervisor kvm1, and no failover depends on this power-off")
 		must.Equal(t, p.commands(), "")
 	})
 }

@@ -30,7 +30,7 @@ func describeHypervisorCommands(cfg *witness.Config, spec *host.Host, devices []
 			text += fmt.Sprintf("The whole hypervisor %s was powered off, with all of its guests. ", hypervisor)
 		default:
 			text += fmt.Sprintf("Quorate tried to power off the whole hypervisor %s, but the result is unknown. "+
-				"All of its guests may be off. ",
+				"If the command arrived, all of its guests may be off. ",
 				hypervisor)
 		}
 	}

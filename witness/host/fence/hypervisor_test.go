@@ -268,7 +268,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"synchronous replication has allowed the failover", func(t *testing.T, p *platform) {
 			p.releaseOnSyncReplication(t, "true", `{"leader":"pg1","sync_standby":"pg2"}`)
 			p.crash("kvm1")
-		}, "", "does not need a power-off of hypervisor kvm1"},
+		}, "", "hypervisor kvm1, and no failover depends on this power-off"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {

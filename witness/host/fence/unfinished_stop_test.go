@@ -124,7 +124,7 @@ func TestUnfinishedStopReachesTheRetryOnAnotherWitness(t *testing.T) {
 				retry := &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h3"}
 				got := newBlockedVMFencer(b).Execute(t.Context(), restored, retry, nil)
 				must.Equal(t, got.Outcome, cluster.OutcomeUnknown, got.Reason)
-				must.Contain(t, got.Reason, "stop the VM finished on kvm1", "`witnessctl fence confirm-off h3`")
+				must.Contain(t, got.Reason, "may not have finished on kvm1", "`witnessctl fence confirm-off h3`")
 				// A check may have dropped the record while the retry was running.
 				must.Equal(t, slices.Contains(got.Paths, unfinishedOnKVM1), true, got.Paths)
 

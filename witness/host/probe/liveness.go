@@ -153,7 +153,7 @@ func (l *LivenessProber) findSignOfLife(ctx context.Context, host string, after 
 				}
 			}
 			if l.Renewals.lastRenewal(host).at.After(after) {
-				reportSign("renewing its lease")
+				reportSign("keeping a cluster member's lease alive")
 			}
 			retry.Sleep(ctx, socketPollInterval)
 			if ctx.Err() != nil {

@@ -39,9 +39,10 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 	// The address becomes a name in the certificate. With the name of another witness, this witness
 	// could impersonate that one.
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
-		return fmt.Errorf("cannot add this witness's peer address %s to its certificate. "+
-			"That host name is the name of another witness. Change the peer address to an IP address",
-			host)
+		return fmt.Errorf("cannot add the host name %[1]s to the certificate of witness %[2]s. "+
+			"%[1]s is also the name of another witness, which %[2]s could then impersonate. "+
+			"Change the peer address of %[2]s to an IP address",
+			host, name)
 	}
 	addresses := slices.Clone(leaf.DNSNames)
 	for _, ip := range leaf.IPAddresses {

@@ -43,7 +43,7 @@ func (v View) superviseRunningDrill() entry.Command {
 		return recovery.Abort{
 			Execution: e.ID,
 			By:        SchedulerActor,
-			Reason: "the configuration has changed, and the drill's injected network fault could now affect a " +
+			Reason: "the configuration has changed, and the drill's network fault could now affect a " +
 				"production service",
 		}
 	}
@@ -151,8 +151,8 @@ func (v View) pollWitnessLossStep(run *Run, e *recovery.Execution, step *recover
 func (v View) pollServeStep(run *Run, e *recovery.Execution, step *recovery.Step) entry.Command {
 	if v.Elapsed.Sub(step.Started) > settleTime {
 		if err := v.checkClustersHealthy(); err != nil {
-			return newEndStep(e, step, false, "a cluster was unhealthy while witness %s was offline. "+
-				"Details: %s", run.Subject, err)
+			return newEndStep(e, step, false, "the step failed while witness %s was offline. Cluster %s",
+				run.Subject, err)
 		}
 	}
 	if v.Elapsed.Sub(e.Step(StepLeave).Started) < run.Duration {
@@ -174,7 +174,7 @@ const settleTime = 30 * time.Second
 func (v View) checkClustersHealthy() error {
 	for name := range v.DrillState.clusters.Clusters() {
 		if h := v.Health(name); !h.Status.OK() && h.Cause != health.CauseQuorumAtRisk {
-			return fmt.Errorf("the health status of %s became %q (%s)", name, h.Status, h.Reason)
+			return fmt.Errorf("%s became unhealthy (status %q): %s", name, h.Status, h.Reason)
 		}
 	}
 	return nil
@@ -185,8 +185,8 @@ func (v View) checkClustersHealthy() error {
 // still have a quorum.
 func (v View) endServeStep(e *recovery.Execution, step *recovery.Step) entry.Command {
 	if err := v.checkClustersHealthy(); err != nil {
-		return newEndStep(e, step, false, "a cluster was unhealthy while witness %s was offline. "+
-			"Details: %s", v.DrillState.Running.Subject, err)
+		return newEndStep(e, step, false, "the step failed while witness %s was offline. Cluster %s",
+			v.DrillState.Running.Subject, err)
 	}
 	count := 0
 	for range v.DrillState.clusters.Clusters() {

@@ -159,7 +159,7 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 			s.addUnmetRequirement(v, path,
 				"a plan that does not power off a primary. "+
 					"The plan has a step with `kind: failover`, which would do so. "+
-					"Restrict that step to real failovers by adding `when: [failover]` to it")
+					"Add `when: [failover]` to that step, so that drills skip it")
 		}
 	case KindFenceTest:
 		clusterSpec := cfg.Cluster(s.Cluster)

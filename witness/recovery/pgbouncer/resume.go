@@ -240,9 +240,9 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
-			text = fmt.Sprintf("has resumed its clients. Connect through PgBouncer to check that they reach the "+
-				"primary %s. Quorate could not confirm this, because %v",
-				j.step.Primary.Member, err)
+			text = fmt.Sprintf("has resumed its clients. Their route is unconfirmed, because %v. "+
+				"Connect through PgBouncer to check that clients reach the primary %s",
+				err, j.step.Primary.Member)
 			continue
 		}
 		if err != nil {
@@ -402,7 +402,7 @@ func (j *job) probeDatabase(ctx context.Context, database string) (probeResult, 
 	}
 	rows := result.Rows
 	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
-		return probeResult{}, fmt.Errorf("%w, because user %s cannot log in to database %s (%s)",
+		return probeResult{}, fmt.Errorf("%w. User %s cannot log in to database %s (%s)",
 			errCannotProbe, j.config.User, database, rejection.Message)
 	}
 	if err == nil && (len(rows) != 1 || len(rows[0]) != 2) {
@@ -420,7 +420,7 @@ func (j *job) probeDatabase(ctx context.Context, database string) (probeResult, 
 func (j *job) probePrimary(ctx context.Context, database string) error {
 	found, err := j.probeDatabase(ctx, database)
 	if err != nil && j.isFull(ctx, database) {
-		return fmt.Errorf("%w, because database %s has reached max_db_connections", errCannotProbe, database)
+		return fmt.Errorf("%w. Database %s has reached max_db_connections", errCannotProbe, database)
 	}
 	if err != nil {
 		return err

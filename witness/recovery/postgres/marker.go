@@ -104,7 +104,7 @@ func (m *markerWriter) Write(
 		}
 		return nil
 	}
-	return errors.New("the test write failed, because another client keeps changing this witness's row in the test " +
+	return errors.New("the test write failed. Another client keeps changing this witness's row in the test " +
 		"table quorate.marker. Check whether two endpoints in the configuration point to the same database")
 }
 

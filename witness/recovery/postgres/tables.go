@@ -111,9 +111,12 @@ func (j *job) verifyTables(ctx context.Context, v *survey, checksums bool) {
 	}
 	if len(j.tables) > 0 {
 		total := textutil.FormatCount(len(j.tables), "table")
-		text := fmt.Sprintf("%d of %s verified as unchanged", verified, total)
+		text := fmt.Sprintf("%d of %s verified as unchanged after the change of primary", verified, total)
 		if verified < len(j.tables) {
-			text += ". The rest have changed or could not be compared"
+			text += ". The rest could not be compared or have changed"
+			if !wasDrained {
+				text += ". Clients may have kept writing to them"
+			}
 		}
 		j.summary = append(j.summary, text)
 	}

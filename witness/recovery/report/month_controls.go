@@ -32,7 +32,7 @@ var methods = []Method{
 		Figure: "Unobserved time",
 		Method: "Time counts as observed only while a majority of the witnesses are testing the service. " +
 			"The time before the service and its endpoints were configured is unobserved. " +
-			"While the witnesses have no quorum, time with successful test writes also counts as unobserved. " +
+			"Uptime is counted only while the witnesses have a quorum, and is otherwise unobserved. " +
 			"To decide whether an availability target was met, all unobserved " +
 			"time is counted as downtime.",
 		Resolution: "If an endpoint is reconfigured or most witnesses stop, up to 35 seconds of test results are " +
@@ -78,9 +78,9 @@ type Control struct {
 
 // mapControls returns the availability controls with the evidence of this month.
 func (m *Month) mapControls() []Control {
-	uptime := "Services by availability result: " +
+	uptime := "Availability targets of the services: " +
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.AvailabilityResult }) + "."
-	recovery := fmt.Sprintf("Services by RTO result: %s. Services by RPO result: %s.",
+	recovery := fmt.Sprintf("RTOs of the services: %s. RPOs of the services: %s.",
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.RTOResult }),
 		m.countResults(func(s *ServiceLevel) availability.Result { return s.RPOResult }))
 	drills := "Drills (excluding dry runs): " +

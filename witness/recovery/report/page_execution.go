@@ -97,7 +97,7 @@ func describeMode(mode, kind string) string {
 	case recovery.ModeFailover:
 		return "real failover, requested by an operator"
 	}
-	return "real, run after the primary had changed outside a plan"
+	return "real follow-up to an automatic failover or another change of primary"
 }
 
 // describeRepeatedFailure states whether both this run and the previous one have failed. It ignores
@@ -350,12 +350,13 @@ func (p *page) addOperatorActions(e *recovery.Execution) {
 				action = "denied step "
 			}
 			actor := formatActor(approval.Who.String(), approval.OnBehalfOf)
-			elapsed := formatDuration(approval.At.Sub(s.Started))
+			elapsed := formatDuration(approval.At.Sub(s.Started)) + " into the step"
 			rows = append(rows, []string{actor, action + s.ID + notified, elapsed, formatReason(approval.Who)})
 		}
 		if s.Kind == recovery.StepApprove && s.Dispatched && len(s.Approvals) == 0 {
 			rows = append(rows, []string{
-				"no approver", "responded to step " + s.ID + notified, formatDuration(s.Ended.Sub(s.Started)), "",
+				"no approver", "responded to step " + s.ID + notified,
+				formatDuration(s.Ended.Sub(s.Started)) + " into the step", "",
 			})
 		}
 	}
@@ -366,9 +367,10 @@ func (p *page) addOperatorActions(e *recovery.Execution) {
 		} else {
 			action += "; " + pause.ResumedBy + " resumed it"
 		}
-		rows = append(rows, []string{pause.By, action, formatDuration(pause.Started.Sub(e.Started)), pause.Reason})
+		elapsed := formatDuration(pause.Started.Sub(e.Started)) + " into the execution"
+		rows = append(rows, []string{pause.By, action, elapsed, pause.Reason})
 	}
-	p.addTable("User|Action|Time into the step (for a pause, into the execution)|Comment", rows, "")
+	p.addTable("User|Action|When|Comment", rows, "")
 }
 
 // formatActor returns the name of a user or client, and the person for whom it acted, if any.

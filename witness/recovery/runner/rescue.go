@@ -120,7 +120,7 @@ func (r *Runner) endDrainIfUnwanted(ctx context.Context, input recovery.StepInpu
 	if !isWanted && ctx.Err() == nil {
 		reason := "The plan no longer needs the pause"
 		if !isUpToDate {
-			reason = "This witness could not get the current state of the plan from the Raft leader"
+			reason = "This is a precaution, because the Raft leader did not confirm that the pause is still needed"
 		}
 		r.endDrain(ctx, input, "resuming the client traffic that a recovery plan has paused. "+reason)
 	}

@@ -32,7 +32,8 @@ func (o *Outage) Describe() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.IsLowerBound:
-		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost (number %d survived)",
+		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost "+
+			"(the test counter on the new primary is %d)",
 			o.Witness, l.Survived)
 	case l.Transactions == 0:
 		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
@@ -42,13 +43,14 @@ func (o *Outage) Describe() string {
 			"were lost too",
 			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
-			text += fmt.Sprintf(". The total loss is at least %d bytes of WAL and %d transactions or subtransactions",
+			text += fmt.Sprintf(". Across all clients, the loss is at least %d bytes of WAL and "+
+				"%d transactions or subtransactions",
 				l.Bytes, l.XIDs)
 		}
 	}
 	if o.LostUnreplicated > 0 {
-		text += fmt.Sprintf(". The server had warned at commit time that no replica had received %d of the "+
-			"lost test transactions", o.LostUnreplicated)
+		text += fmt.Sprintf(". The old primary had committed %d of the lost test transactions "+
+			"with a warning that replication was unconfirmed", o.LostUnreplicated)
 	}
 	if o.Loss.InDoubt > 0 {
 		text += fmt.Sprintf(". Transactions with an unknown outcome: %d (never acknowledged, so not counted as lost)",
@@ -57,6 +59,10 @@ func (o *Outage) Describe() string {
 	if o.Loss.IsLowerBound {
 		text += ". The old primary may have accepted application writes after the last test transaction. The " +
 			"data loss is therefore " + o.describeLoss()
+		if o.Loss.UpperBound > 0 {
+			text += ". The maximum is the time from the last surviving test transaction " +
+				"until the old primary was considered stopped"
+		}
 	}
 	if o.Loss.Transactions > 0 {
 		text += fmt.Sprintf(". The test counter had reached %d on the old primary, but only %d on the new primary",
@@ -120,8 +126,9 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("A synchronous standby had acknowledged %s, so the wrong replica was promoted",
-			textutil.FormatCount(int(o.LostSynchronous), "lost test transaction"))
+		explanation = fmt.Sprintf("The new primary lacks %s that a synchronous standby had acknowledged, "+
+			"so the wrong replica was promoted. Preserve the data of that standby too",
+			textutil.FormatCount(int(o.LostSynchronous), "test transaction"))
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
 		explanation = "The loss occurred in a switchover, which should never lose data"
@@ -129,7 +136,7 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 		return nil
 	}
 	text := fmt.Sprintf("committed data was lost. "+
-		"Preserve the data of the old primary %s, because it may have the only copy of the lost writes. %s. "+
+		"Preserve the data of the old primary %s, because it may have the only copy of some lost writes. %s. "+
 		"Details: %s",
 		change.PreviousPrimary, explanation, o.Describe())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}

@@ -198,13 +198,13 @@ func (e *evaluation) evaluateRouter(router *api.RouterStatus, explained []string
 	if len(unserved) > 0 {
 		c = alert.NewCondition(alert.BGPRouterDown, router.Name,
 			"the clients of router %s may be unable to reach the service addresses. "+
-				"No reachable witness has a BGP session with the router at %s", router.Name,
+				"No reachable witness has a BGP session with this router (%s)", router.Name,
 			strings.Join(unserved, " or "))
 		c.Severe = true
 		e.routerOutages = append(e.routerOutages, c.Subject)
 	}
 	if lastError != "" {
-		c.Text += ". Cause: " + lastError
+		c.Text += ". Last session error: " + lastError
 	}
 	c.Site = router.Site
 	if router.Site != "" {

@@ -92,7 +92,7 @@ func explainConnectError(raw string) string {
 	case strings.Contains(raw, "timeout"):
 		// The kernel drops segments with a wrong or missing signature without a response.
 		return "The router did not respond. " +
-			"Check that TCP port 179 is reachable, and that both sides have the same password.\n" + raw
+			"Possible causes include a blocked TCP port 179 and a password mismatch.\n" + raw
 	}
 	return "The witness cannot connect to the router. Check the router's address and the route to it.\n" + raw
 }

@@ -142,7 +142,7 @@ func (k *KeyManager) nextCommand(s *witness.State) (entry.Command, error) {
 		return nil, nil
 	}
 	if name, found := findRemovedKeyHolder(s); found {
-		return k.newDataKeyCommand(s, "the Raft leader (after the removal of witness "+name+")")
+		return k.newDataKeyCommand(s, "the Raft leader (replacing a key known to removed witness "+name+")")
 	}
 	return k.resealCommand(s)
 }
@@ -244,7 +244,7 @@ func (k *KeyManager) dataKey(s *witness.State, version uint64) (*key, error) {
 	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
 		return nil, fmt.Errorf("witness %s has not yet received version %d of the encryption key for secrets. "+
-			"That key arrives within seconds once another witness is reachable", k.node.Name(), version)
+			"That version arrives within seconds once another witness is reachable", k.node.Name(), version)
 	}
 	dataKey, err := k.keyPair.unwrapDataKey(text)
 	if err != nil {

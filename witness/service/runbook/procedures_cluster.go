@@ -239,8 +239,8 @@ func (p *clusterProcedures) addRollback() {
 	p.addSubsection("Cluster %s: return to the former primary", p.spec.Name)
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
-		p.addText("Before you repair the old primary's host, decide whether you need the writes that never " +
-			"reached the new primary. After an automatic failover, the witnesses may power that host on, " +
+		p.addText("Before you repair the old primary's host, decide whether you need the writes that " +
+			"only it has. After an automatic failover, the witnesses may power that host on, " +
 			"which can discard those writes. If you need them, fence the host manually now, even if it is " +
 			"already off. The witnesses do not power on a host that an operator has fenced. For the " +
 			"command, see the " +
@@ -297,7 +297,7 @@ func (p *clusterProcedures) showCommand() Command { return newCommand("cluster s
 func (p *clusterProcedures) addVerification() {
 	text := "Repeat the following command until another member is the primary."
 	if !p.traits.SinglePrimary {
-		text = "Repeat the following command until it shows that the witnesses give their quorum vote to the " +
+		text = "Repeat the following command until the witnesses give their quorum vote to the " +
 			"remaining nodes. " +
 			"Wait for Pacemaker to start the resources."
 	}

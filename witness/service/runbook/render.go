@@ -59,7 +59,7 @@ func (d *Document) Markdown(withDiagram bool) []byte {
 				diagram = block.Diagram
 				out.WriteString("\n![Diagram of the sites, hosts and clusters][diagram]\n")
 			default:
-				out.WriteString("\nThis copy omits the diagram.\n")
+				out.WriteString("\nThis copy omits the diagram of these roles. Run `witnessctl status` instead.\n")
 			}
 		}
 		for i, step := range section.Steps {

@@ -158,7 +158,7 @@ func (b *builder) addDiagram() error {
 	if err != nil {
 		return err
 	}
-	b.addText("The diagram shows the primaries and replicas as of %s. Their roles may have changed since then.",
+	b.addText("Primary and replica roles are as of %s, and may have changed since then.",
 		formatTime(b.Now))
 	b.addBlock(Block{Diagram: &m.Drawing})
 	return nil

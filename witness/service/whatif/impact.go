@@ -196,8 +196,8 @@ func (s *Scenario) addHostDependencies(impact *Impact, c *cluster.Cluster) {
 	if worst.Outcome == forecast.OutcomeStops && hasWorkingHost {
 		worst.Outcome = forecast.OutcomeUnknown
 		worst.Cause = CauseUnknownHost
-		worst.Reason += ". Only some hosts of " + c.Name + " have this dependency. The cluster stops if its " +
-			"primary runs on one of them"
+		worst.Reason += ". Whether " + c.Name + " stops depends on which host runs its primary, " +
+			"because only some of its hosts have this dependency"
 		worst.outage = outage{end: endsInUnknownTime}
 	}
 	impact.addDependency(&worst)

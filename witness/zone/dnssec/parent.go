@@ -58,7 +58,7 @@ func (z *KeyManager) PollParents(ctx context.Context, v witness.View, propose fu
 				message = "cannot confirm that the parent zone has removed the DS record of a DNSSEC key"
 			}
 			z.Log.Info(message,
-				"zone", k.Zone, "key_id", k.ID, "reason", err, "stage", k.Stage)
+				"zone", k.Zone, "key_id", k.ID, "reason", err, "key_stage", k.Stage)
 		}
 	}
 }
@@ -115,8 +115,8 @@ func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 	view, err := new(view.Builder).View(s)
 	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })
 	if at < 0 {
-		return 0, errors.Join(fmt.Errorf("the DNSSEC change is on hold until this witness can load zone %s",
-			zone), err)
+		return 0, errors.Join(fmt.Errorf("the DNSSEC change is on hold because zone %s is not loaded. "+
+			"Check the log of this witness for errors about the zone", zone), err)
 	}
 	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
 	for set := range view.Zones[at].RRsets() {

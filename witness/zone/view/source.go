@@ -58,7 +58,7 @@ func (d *Source) View() *dnsfailover.View {
 	}
 	v, err := d.Builder.View(s)
 	if err != nil {
-		d.Log.Warn("some DNS names may not be served, because of errors in their configuration or DNSSEC keys",
+		d.Log.Warn("some DNS names may not be served. Check their configuration and DNSSEC keys",
 			"index", s.DNSIndex, "err", err)
 	}
 	d.latest.Store(&builtView{v, keys, !errors.Is(err, ErrKeyUnavailable)})

@@ -197,10 +197,10 @@ func (s *server) checkListening(ctx context.Context, st serverState, saved saved
 		if cause == nil {
 			continue
 		}
-		problem := fmt.Sprintf("Clients cannot reach the server at %s. This member's server has bind_address=%s and "+
-			"port=%s. Correct the server's option file, the firewall, or the member's address and port in the "+
-			"Quorate configuration. Cause: %s",
-			address, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"], cause)
+		problem := fmt.Sprintf("Clients cannot reach the server at %s. Cause: %s. Check the member's address and "+
+			"port in the Quorate configuration, the firewall, and MariaDB's option file (currently bind_address=%s "+
+			"and port=%s)",
+			address, cause, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"])
 		if i == 0 {
 			return nil, statusError(problem)
 		}

@@ -352,9 +352,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("every replica needs a rebuild from a new backup, because the primary's binary "+
-				"log has a gap. If you have already rebuilt %s, make sure that the agent can query it to confirm the "+
-				"rebuild. The query failed with: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot query %s to check whether it has been rebuilt. Make sure that the agent "+
+				"can connect to that replica. Every replica must be rebuilt once from a new backup, because the "+
+				"primary's binary log has a gap. The query failed with: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

@@ -102,9 +102,9 @@ func unsafeStartOptions(file row) (problems []string) {
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
 		problems = append(problems,
-			"Scheduled events would run even while this server is a replica. Let the agent run them only on the "+
-				"primary. Remove event_scheduler from MariaDB's option file, and set `event_scheduler: true` in "+
-				"agent.yaml instead")
+			"Scheduled events would run even while this server is a replica. Remove event_scheduler from MariaDB's "+
+				"option file. Then set `event_scheduler: true` in agent.yaml, so that the agent enables the "+
+				"scheduler only on the primary")
 	}
 	return problems
 }

@@ -251,8 +251,9 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 			"The agent switches it to GTIDs " +
 			"as soon as the primary is reachable")
 	case st.areBothThreadsStopped() && !st.appliedPosition().Covers(st.receivedPosition()):
-		return statusError("Replication was stopped before all changes were applied. The replica fetches the " +
-			"remaining changes again once replication is restarted" + catchUpAdvice)
+		return statusError("Replication was stopped before all changes were applied. If you stopped replication " +
+			"yourself, run START SLAVE. Once replication restarts, the replica fetches the remaining changes again" +
+			catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
 		return statusError("The replica has not caught up since it was started. It may lack commits that it had " +
 			"acknowledged before the restart" + catchUpAdvice)

@@ -158,18 +158,17 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
 			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. The STONITH resource "+
-				"%q works only on the node that holds the Quorate lease. A ticket lets the surviving node acquire "+
-				"that lease before Pacemaker fences. Set `pacemaker.ticket` in agent.yaml on every node (see "+
-				"docs/guides/pacemaker-tickets.md)",
-				resource.ID)
+				"%q works only on the node that holds the Quorate lease. Without a ticket, the surviving node cannot "+
+				"acquire that lease until fencing has succeeded. Set `pacemaker.ticket` in agent.yaml on every node "+
+				"(see docs/guides/pacemaker-tickets.md)", resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
-			return fmt.Errorf("a resource could keep running after the lease expires, because it depends directly on "+
-				"the ticket. Replace the rsc_ticket constraint %s with order and colocation constraints. They must "+
-				"make the resource depend on %s, which manages the lease",
+			return fmt.Errorf("a resource could keep running after the lease expires. It depends directly on "+
+				"the ticket instead of on the lease resource. Replace the rsc_ticket constraint %s with order and "+
+				"colocation constraints on %s, which manages the lease",
 				constraint.ID, leaseGroup.ID)
 		}
 	}

@@ -33,7 +33,7 @@ func TestStatus(t *testing.T) {
 		"monitor) echo sync=yes; exit 8":                  `printed the invalid value sync="yes"`,
 		"monitor) echo no socket >&2; exit 1":             "monitor` failed: exit code 1: no socket",
 		"monitor) kill -9 $$":                             "signal: killed",
-		"monitor | position) ":                            "printed 0 positions",
+		"monitor | position) ":                            "printed 0 replication positions",
 		"monitor) ;; position) echo 17":                   `printed "17"`,
 		"monitor) ;; position) echo h:1; false":           "position` failed: exit code 1",
 	} {

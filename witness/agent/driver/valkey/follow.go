@@ -136,11 +136,11 @@ func (s *server) switchSource(
 // describeOwnWrites describes the loss of a replica that may have writes of its own. byOffset is the
 // result of describeLoss. The loss is certain only if the offsets show it too.
 func describeOwnWrites(byOffset string, diverged divergence) string {
-	const writes = "writes that were made only on the member"
+	const writes = "writes that clients sent directly to the member"
 	if byOffset == "" || strings.HasPrefix(byOffset, api.PossibleLossPrefix) {
 		return api.PossibleLossPrefix + writes + ". Reason: " + diverged.reason
 	}
-	return byOffset + ". This may include " + writes + ", because " + diverged.reason
+	return byOffset + ". The loss may include " + writes + ". Reason: " + diverged.reason
 }
 
 // endpointOf returns the lease holder with all of its addresses, starting with the one that the
@@ -311,13 +311,13 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall keys. The member's data (position %s) has no replication history in common with "+
-			"the primary %s", api.PossibleLossPrefix, own, holder.Member)
+		return fmt.Sprintf("%sall keys, because the primary %s has no replication history in common with that data "+
+			"(position %s)", api.PossibleLossPrefix, holder.Member, own)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
 		return api.PossibleLossPrefix + split +
-			". The member that may have had such writes has restarted, so its agent cannot check"
+			". The database on that member has restarted, so its agent cannot check whether such writes existed"
 	}
 	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the member has restarted",
 		split, own[common.history]-common.offset)

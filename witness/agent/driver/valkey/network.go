@@ -84,8 +84,8 @@ func (st serverState) tlsConfig() (*tls.Config, error) {
 	keyFile := cmp.Or(st.settings["tls-client-key-file"], st.settings["tls-key-file"])
 	certificate, err := tls.LoadX509KeyPair(st.resolvePath(certFile), st.resolvePath(keyFile))
 	if err != nil {
-		return nil, fmt.Errorf("the agent authenticates with the server's certificate and key, but cannot load them: "+
-			"%w", err)
+		return nil, fmt.Errorf("cannot load the server's certificate and key, which the agent reuses as its client "+
+			"certificate (%w)", err)
 	}
 	files := []string{st.resolvePath(st.settings["tls-ca-cert-file"])}
 	if dir := st.resolvePath(st.settings["tls-ca-cert-dir"]); dir != "" {
@@ -209,7 +209,7 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 					"DENIED. Set a password (requirepass), or set protected-mode no", to))
 		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
 			check.warnings = append(check.warnings,
-				fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
+				fmt.Sprintf("the agent cannot open a new connection to %s. Cause: %v", to, err))
 		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.
 			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients can reach the "+
 				"server at %s. A connection from this host timed out. That can be normal if the address is behind "+

@@ -52,7 +52,7 @@ func (s *server) recordObservation(st serverState) (restartedAsPrimary bool) {
 	// manualPromotionID is the replication ID that a manual promotion has created. An offset beyond
 	// the point of that promotion means that the server has accepted writes since.
 	if current.history == s.manualPromotionID && current.offset > max(st.previousHistoryEnd().offset, 1) {
-		s.divergence = divergence{reason: "the server accepted writes after a manual REPLICAOF NO ONE", ownWrites: true}
+		s.divergence = divergence{reason: "the member accepted writes after a manual REPLICAOF NO ONE", ownWrites: true}
 	}
 	// blockedSince is when a paused replica was first seen not to apply the commands that it
 	// receives.
@@ -94,7 +94,7 @@ func (s *server) observeReplica(before, st serverState) {
 	case st.isLoading():
 	case mayHaveAcceptedWrites(before, st):
 		s.divergence = divergence{
-			reason:    "the server may have accepted writes while replica-read-only was set to `no`",
+			reason:    "the member was writable, because replica-read-only was set to `no`",
 			ownWrites: true,
 		}
 	case before.info != nil && st.info.number(failures) > before.info.number(failures):

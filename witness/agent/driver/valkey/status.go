@@ -107,9 +107,9 @@ func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (dr
 	const problem = "the server restarted as a writable primary and may have lost its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
-		return driver.Status{}, fmt.Errorf("%s. The agent must now stop the server, because it could not be demoted. "+
-			"Cause: %s",
-			problem, err.Error())
+		return driver.Status{}, fmt.Errorf("the agent must now stop the server, because it could not be demoted. The "+
+			"server restarted as a writable primary and may have lost its data. %s. The demotion failed with: %s",
+			startAdvice, err.Error())
 	}
 	return driver.Status{
 		Role:             driver.RolePrimary,
@@ -145,8 +145,8 @@ func (s *server) checkPrimary(ctx context.Context, st *serverState, r *report) e
 func (s *server) checkReplica(ctx context.Context, st serverState, r *report) error {
 	if st.isWritable() { // Safety requires this repair, so it is also made in maintenance mode.
 		if err := s.control.execAll(ctx, anyRunID, setReadOnly); err != nil {
-			r.markIneligible("the replica accepts writes. Set replica-read-only yes. The agent could not change that "+
-				"setting automatically: %v", err)
+			r.markIneligible("the replica accepts writes, and the agent could not make it read-only. Set "+
+				"replica-read-only yes yourself, or fix the cause so that the agent can. Cause: %v", err)
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {

@@ -108,9 +108,10 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("this host's Pacemaker node %s does not match the target member %s. Check that the "+
+		return move, fmt.Errorf("the target member %s does not match this host's Pacemaker node %s. Check that the "+
 			"member's `node_id` in the Quorate configuration is its corosync node ID. Also check `host` in this "+
-			"host's agent.yaml", move.localNode, task.Target.Member)
+			"host's agent.yaml",
+			task.Target.Member, move.localNode)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err
