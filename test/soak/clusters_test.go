@@ -55,7 +55,8 @@ func (d *deployment) addPatroni(t *testing.T) *patroni.Cluster {
 	for _, m := range c.Members {
 		service[m.Name] = &postgresSession{member: m}
 		d.addServer(t, &server{
-			Member: &pairs.Member{Name: m.Name, Host: m.Host}, watchdog: m.Watchdog, start: func() { c.Start(t, m) },
+			Member: &pairs.Member{Name: m.Name, Host: m.Host}, watchdog: m.Watchdog,
+			start: func(t testing.TB) { c.Start(t, m) },
 		})
 	}
 	return c
@@ -123,7 +124,7 @@ func (d *deployment) addPacemaker(t *testing.T, ca *qnetdca.CA) *pacemaker.Clust
 	})
 	for _, n := range c.Nodes {
 		watchdog := n.Host.AddWatchdog(t)
-		start := func() {
+		start := func(t testing.TB) {
 			n.Boot(t)
 			n.Host.MustStart(t, lab.Command{Name: "service", Argv: []string{"/usr/bin/python3", "-c", resourceServer}})
 			n.StartWithSBD(t, watchdog)
@@ -201,7 +202,7 @@ func (d *deployment) addPair(t *testing.T, service pairs.Service, port int, c *c
 		must.NoError(t, os.Symlink(lab.WriteFile(t, d.lab.LogDir(), h.Name()+"-server.log", ""), m.Dir+"/log"))
 		d.clocks[h] = lab.NewClock(t)
 		watchdog := h.AddWatchdog(t)
-		start := func() {
+		start := func(t testing.TB) {
 			m.SimulateReboot(t)
 			agent := supervised(d.programs.agent, "run", "--config", m.Config())
 			command := m.Command(append([]string{d.clocks[h].Env, emulator, watchdog.Device}, agent...)...)

@@ -69,7 +69,7 @@ type server struct {
 	keys     string // keys has further settings of the member for quorate.yaml.
 	watchdog *lab.Watchdog
 	// start starts the services of a host that has booted.
-	start func()
+	start func(testing.TB)
 	// hasBooted is set from the end of a boot until start is called.
 	hasBooted atomic.Bool
 }
@@ -106,7 +106,7 @@ func deployEverything(t *testing.T, p programs) *deployment {
 	d.addRedis(t)
 	d.witnesses.Apply(t, d.formatClusters()+d.addRouter(t))
 	for _, s := range d.listServers() {
-		s.start()
+		s.start(t)
 	}
 	corosync.ConfigureFencing(t, d.witnesses.URLs(), d.witnesses.Admin)
 	corosync.Nodes[0].Run(t, createResource)

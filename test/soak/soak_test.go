@@ -127,10 +127,19 @@ func (r *run) keepRunning(t *testing.T, duration time.Duration) {
 		for _, s := range r.listServers() {
 			if s.hasBooted.Swap(false) && !s.Host.IsDown() {
 				r.logProgress("  %s has booted", s.Host.Name())
-				s.start()
+				r.startServices(t, s)
 			}
 		}
 	}
+}
+
+func (r *run) startServices(t *testing.T, s *server) {
+	countShutdowns := func() int {
+		isOfOtherHost := func(off shutdown) bool { return off.host != s.Host.Name() }
+		return len(slices.DeleteFunc(r.listShutdowns(), isOfOtherHost))
+	}
+	before := countShutdowns()
+	must.NoError(t, startUnlessFenced(t, s.start, func() bool { return countShutdowns() > before }))
 }
 
 // waitUntil ends the run unless check succeeds within recoveryTimeout.
