@@ -3,8 +3,8 @@
 <longdesc>fence_witness asks the Quorate witnesses to power off a node.
 It succeeds when the node is confirmed off.
 The witnesses control the node's fence devices and also act as the quorum device. They refuse requests from
-a partition that has lost the quorum vote. The agent tries every witness. Until its time limit, it waits for
-a Raft leader election and retries after temporary errors, such as a busy device. Repeating a request does
+a partition that has lost the quorum vote. fence_witness tries every witness. After a temporary error, such
+as a busy device or a Raft leader election, it retries until its time limit. Repeating a request does
 not fence the node twice.</longdesc>
 <vendor-url></vendor-url>
 <parameters>
@@ -51,7 +51,7 @@ not fence the node twice.</longdesc>
 	<parameter name="token_file" unique="0" required="0">
 		<getopt mixed="--token-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">File with the access token of this cluster's service account. Use it instead of cert_file</shortdesc>
+		<shortdesc lang="en">File with the access token of this cluster's service account. An alternative to a client certificate</shortdesc>
 	</parameter>
 	<parameter name="timeout" unique="0" required="0">
 		<getopt mixed="-t, --timeout=[seconds]" />
