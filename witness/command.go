@@ -33,12 +33,12 @@ const (
 func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	cmd, err := json.Marshal(c)
 	if err != nil {
-		return nil, fmt.Errorf("internal error: cannot encode the command %s. Report this as a bug. Cause: %w",
+		return nil, fmt.Errorf("internal error: cannot encode the command %q. Report this as a bug. Cause: %w",
 			c.CommandName(), err)
 	}
 	stamp, err := json.Marshal(s)
 	if err != nil {
-		return nil, fmt.Errorf("internal error: cannot encode the command %s. Report this as a bug. Cause: %w",
+		return nil, fmt.Errorf("internal error: cannot encode the command %q. Report this as a bug. Cause: %w",
 			c.CommandName(), err)
 	}
 	// The result equals json.Marshal of an envelope, but avoids scanning and copying cmd again.

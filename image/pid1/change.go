@@ -140,8 +140,9 @@ func (c *settingsManager) beginTrial(ctx context.Context, request hw.SettingsCha
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasPendingTrial() {
-		return nil, fmt.Errorf("the appliance is still testing another settings change by %s (%s). "+
-			"Wait until that change is confirmed or rolled back", c.lastTrial.By, c.lastTrial.Change)
+		return nil, fmt.Errorf("the appliance is still testing another settings change by %s. "+
+			"Wait until that change is confirmed or rolled back. Pending change: %s",
+			c.lastTrial.By, c.lastTrial.Change)
 	}
 	fromDHCP, oldAddr := c.machine.currentNetwork()
 	next, err := mergeWitnessSettings(&c.saved, fromDHCP, request.Settings)

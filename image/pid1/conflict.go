@@ -127,8 +127,8 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("the network neighbors %v do not respond on the interface %s. The switch port may not be "+
-				"forwarding yet. Waiting up to %s before checking that the address %s is free and using it",
+			logf("no response from %v on interface %s. The switch port may not be forwarding traffic yet. "+
+				"The appliance waits up to %s for a response. It then uses the address %s if that address is free",
 				neighbors, link.Attrs().Name, switchPortDelay, addr)
 			logged = true
 		}

@@ -38,7 +38,7 @@ func reportProblem(subject string, problem hw.HardwareProblem) {
 		all = append(all, problems.bySubject[subject].FormatLine()...)
 	}
 	const file = "/" + hw.ProblemsFile
-	logIfError("`witnessctl status` may not show the problems of this appliance",
+	logIfError("cannot save the list of this appliance's problems, so `witnessctl status` may not show them",
 		atomicfile.Write(file, all, 0o644))
 }
 

@@ -47,7 +47,7 @@ func TestLifecycle(t *testing.T) {
 			r.pollCtlOutput("status", allWitnessesUp)
 			r.transcript = nil
 			r.runWithQuorumCheck(scene.play)
-			if events := r.runCtl("events"); strings.Contains(events, "peer: ") {
+			if events := r.runCtl("events"); strings.Contains(events, "witness-to-witness port failed") {
 				r.t.Errorf("the witnesses rejected each other as peers:\n%s", events)
 			}
 		}

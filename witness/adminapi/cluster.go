@@ -42,7 +42,7 @@ type RequestStatusBody struct {
 	api.Meta
 	api.RequestOutcome
 	Request       *api.Request `json:"request"`
-	Action        *api.Action  `json:"action,omitempty" doc:"the power action that was started for this request, including the power states that the fence devices reported"`
+	Action        *api.Action  `json:"action,omitempty" doc:"the record of the power action that was started for this request. The record includes the power states that the fence devices reported"`
 	PowerOff      *api.Action  `json:"off,omitempty" doc:"for a reboot: the completed power-off step, with the power states that the fence devices reported; absent until the power-on step starts"`
 	Explain       string       `json:"explain,omitempty" doc:"a command that you can run to see why the request was refused or failed"`
 	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`

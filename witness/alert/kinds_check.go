@@ -27,7 +27,7 @@ var checkKinds = []Kind{
 			"trigger a failover",
 		Impact: "The service is probably unavailable to clients. " +
 			"Its health check fails on more than half of the witnesses. " +
-			"A failed health check raises an alert, but never triggers a failover.",
+			"The health checks that you configure under `checks` raise alerts, but never trigger a failover.",
 		LikelyCauses: "The service is down or unreachable, or the check is misconfigured.",
 		Clears:       "when the check passes on all witnesses",
 		Steps: "Run `witnessctl check list` to see the error from each witness.\n" +

@@ -428,7 +428,7 @@ var serviceKinds = []Kind{
 		Weight:      WeightNotable,
 		NotifyAfter: 3 * time.Second,
 		Title:       "a drill did not pass",
-		IfIgnored:   "the drill runs again at its next scheduled time",
+		IfIgnored:   "the drill runs again only if it has a schedule",
 		Impact: "Recovery may not work in a real outage. " +
 			"A drill (a test of a recovery procedure) did not pass.",
 		LikelyCauses: "The last run of the drill failed or was aborted. " +

@@ -53,5 +53,5 @@ type ServiceAvailability struct {
 type Outage struct {
 	Start    time.Time `json:"start" doc:"when the outage was first observed"`
 	End      time.Time `json:"end" doc:"when the outage was last observed; this time keeps advancing while the outage continues"`
-	Downtime float64   `json:"downtime_seconds" doc:"the part of the outage that counts as downtime in this month"`
+	Downtime float64   `json:"downtime_seconds" doc:"the part of the outage that counts as downtime in the reported month"`
 }

@@ -103,7 +103,7 @@ func (v View) NextFailureHealth(c *Cluster) health.Health {
 	}
 	conjunction := "and"
 	h := health.New(c.Name, health.CauseReady, "",
-		"failover is automatic even if a host fails together with its BMC or site")
+		"failover is automatic even if a whole site fails")
 	if worst.Cause != "" {
 		conjunction = "but"
 		h = health.New(c.Name, worst.Cause, "", "%s", worst.Reason)

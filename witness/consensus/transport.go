@@ -30,7 +30,7 @@ var (
 	// done nothing wrong.
 	errProbed          = errors.New("another witness connected only to check that this witness is running")
 	errRollbackPending = errors.New(
-		"this witness was rolled back to an earlier state. " +
+		"the local witness was rolled back to an earlier state. " +
 			"It cannot vote until it has compared its Raft log with the other witnesses",
 	)
 )

@@ -42,8 +42,10 @@ func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.
 func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
 	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", subject, s.ClusterID)
 	fmt.Fprintf(w,
-		"Check that this is the current time: %s.\nIf it is wrong, start over and give the correct time with "+
-			"--clock.\nA wrong time can make epochs (promotion counters), etcd revisions\nand DNS serials go "+
+		"Check that this is the current time: %s.\nIf it is wrong, do not start witnessd. Instead, restore a "+
+			"backup\ninto a new, empty data directory, and give the correct time with "+
+			"--clock.\nA restore loses the changes that were made after the backup.\n"+
+			"A wrong time can make epochs (promotion counters), etcd revisions\nand DNS serials go "+
 			"backwards, which is unsafe.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }

@@ -47,7 +47,7 @@ type skipInput struct {
 type drillHistoryInput struct {
 	ReadInput
 	Drill string `query:"drill" maxLength:"63" doc:"only results of this drill"`
-	Year  int    `query:"year" minimum:"0" maximum:"9999" doc:"only results from this year, in UTC"`
+	Year  int    `query:"year" minimum:"0" maximum:"9999" doc:"only results from the given year, in UTC"`
 }
 
 // listDrills returns the drills that the caller may read, with their next time window and their

@@ -60,7 +60,8 @@ func (a *API) streamLiveReads(ctx context.Context, in *liveInput) (*huma.StreamR
 	}
 	if len(errs) > 0 {
 		return nil, errorf(entry.CodeInvalid,
-			"cannot stream %s. A path in `read` must not have the parameters `index`, `wait` or `consistent`. "+
+			"cannot stream %s. The paths that you pass in the `read` parameter must not use "+
+				"the query parameters `index`, `wait` or `consistent`. "+
 				"Only GET endpoints that return an ETag header can be streamed", strings.Join(errs, ", "))
 	}
 	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {

@@ -224,7 +224,7 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at last report; time lag and sync state are unknown, because "+
+		return fmt.Sprintf("%s behind at last report. The time lag and sync state are unknown, because "+
 			"there is no postgres entry in `endpoints` or no current measurement",
 			textutil.FormatCount(s.LagBytes, "byte"))
 	}

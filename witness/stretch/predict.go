@@ -41,7 +41,7 @@ func Predict(layout api.StorageLayout, lost map[string]bool) (_ Outcome, reason 
 	case len(layout.OSDs) > 0 && !slices.ContainsFunc(layout.OSDs, survives):
 		return Stops, "would lose all its OSDs"
 	case layout.Healing && slices.ContainsFunc(members, losesCopy):
-		return Uncertain, "has outdated copies, and might lose the only current copy of some data"
+		return Uncertain, "might lose the only current copy of some data, because its replicas are not in sync"
 	case slices.ContainsFunc(layout.OSDs, fails) && !toleratesOSDLoss(layout, survives):
 		return Uncertain, "would keep its quorum, but might lose too many OSDs to serve all data"
 	}

@@ -272,8 +272,9 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	case c.Stage == "" && key.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", key.ID, "zone", key.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "this command does not apply to DNSSEC key %s of zone %s "+
-			"now. %s. Check the progress with `witnessctl dns key list`. The key is in stage %q",
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %q is in the wrong stage for this command. "+
+			"%s. If you still need the command, retry when `witnessctl dns key list` shows that the key has "+
+			"left the stage %q",
 			key.ID, key.Zone, rolloverStageTexts[key.Stage], key.Stage)
 		return
 	}

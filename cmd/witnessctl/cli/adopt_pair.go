@@ -468,7 +468,7 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 	r := &p.report
 	fmt.Fprintf(w, "Adopted %s. %s is the primary, and %s replicates from it.\n",
 		r.Cluster, p.primary.report.Name, p.replica.report.Name)
-	fmt.Fprintf(w, "Status: %s (%s)\n", r.Health.Status, r.Health.Reason)
+	writeLinesf(w, "Status: %s. %s\n", r.Health.Status, r.Health.Reason)
 	if p.options.fencing != cluster.FencingSelf {
 		fmt.Fprintln(w,
 			"Next, test fencing in a maintenance window. The cluster is not protected until this test passes:")

@@ -50,7 +50,8 @@ func (p *pairAdoption) executePlan(ctx context.Context) error {
 		return err
 	}
 	if p.primary.request.Engine == pairproto.Redis {
-		if err := p.runStep(ctx, p.primary, pairproto.StepLeaveSentinels, "Removing any Sentinels from"); err != nil {
+		const progress = "Telling any Sentinels to stop monitoring"
+		if err := p.runStep(ctx, p.primary, pairproto.StepLeaveSentinels, progress); err != nil {
 			return err
 		}
 	}

@@ -185,8 +185,12 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintf(w,
 		"Cluster %s is configured on the witnesses.\nThe database hosts are unchanged until you run the script %s.\n",
 		o.Cluster, o.Script)
-	fmt.Fprintf(w, "Failover after the loss of the primary's site will be "+
-		"%s.\n\n", siteFailoverOutcomes[o.SiteFailover])
+	writeLinesf(w, "Failover after the loss of the primary's site will be %s.\n\n",
+		siteFailoverOutcomes[o.SiteFailover])
+	if o.SiteFailover == adopt.FailoverManual || o.SiteFailover == adopt.FailoverLeaseExpiry {
+		fmt.Fprintf(w, "If you only changed --site-failover of an adopted cluster, delete %s and stop here.\n\n",
+			o.Script)
+	}
 	fmt.Fprintln(w, "Programs that read the cluster's old DCS will stop working once Patroni uses the witnesses.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
 	fmt.Fprintln(w, "- Stop any such programs on other machines (for example, confd on a load balancer).")
@@ -197,7 +201,8 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 		"1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
 	fmt.Fprintf(w, "     ssh root@HOST python3 - --check < %s\n", o.Script)
 	fmt.Fprintln(w, "     ssh root@HOST patronictl -c /etc/patroni/config.yml pause --wait")
-	fmt.Fprintln(w, "2. Run the script on each host, the primary first:")
+	fmt.Fprintln(w,
+		"2. Run the script on each host. Start with the current primary, which may not be listed first:")
 	for _, h := range hosts {
 		fmt.Fprintf(w, "     ssh root@%s python3 - < %s\n", h.Addresses[0], o.Script)
 	}
@@ -208,7 +213,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintf(w, "4. Delete %s, which contains the private keys of all members.\n", o.Script)
 	if o.Fencing != cluster.FencingSelf {
 		fmt.Fprintln(w,
-			"5. Test fencing in a maintenance window. The cluster is not protected until this test passes:")
+			"5. The cluster is not protected while its fencing is untested. Test it in a maintenance window:")
 		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
 	}
 	for _, note := range o.Notes {

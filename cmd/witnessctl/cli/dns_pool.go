@@ -129,7 +129,7 @@ func (a *app) overridePool(c *cobra.Command) action {
 
 // addForFlag defines the flag --for, which limits the duration of an override.
 func addForFlag(c *cobra.Command) *time.Duration {
-	duration := c.Flags().Duration("for", 0, "how long the override stays in effect (default: until you clear it)")
+	duration := c.Flags().Duration("for", 0, "how long the DNS change stays in effect (default: until you clear it)")
 	_ = c.RegisterFlagCompletionFunc("for",
 		cobra.FixedCompletions([]string{"10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	return duration

@@ -368,7 +368,7 @@
   example: 10s
 - key: devices[].settings(pdu).confirm_off_time
   text: How long the outlets must stay off before the driver confirms the power-off. This wait applies only if the outlets were already off, or if the PDU did not respond to the command. In those cases, the PDU might be rebooting the host and about to restore power. Choose a time longer than the outlets stay off during such a reboot.
-  default_text: "`20s`, or `5s` for a PDU that reports pending commands and its uptime"
+  default_text: "`5s` if the PDU can report both its uptime and whether a command is pending, otherwise `20s`"
   example: 30s
 - key: devices[].settings(pdu).object_id
   text: "For `model: custom`, the `sysObjectID` of the PDU."
@@ -2332,7 +2332,7 @@
   default_text: the best replica
   example: south
 - key: drills[].host
-  text: For a `fence-test` drill, the replica's host to power off. By default, each run picks the next replica. For a `restore` drill, the host that restores the backup.
+  text: A `fence-test` drill powers off this host, which must run a replica. By default, each run picks the next replica. A `restore` drill restores the backup on this host.
   example: db2
 - key: drills[].witness
   text: For `witness-loss`, the witness to disconnect.

@@ -118,6 +118,6 @@ func TestLibvirtHypervisorStaysOnIfOnlyOneWitnessIsCutOff(t *testing.T) {
 	_, err := e.bmc.OffSince(cutAt)
 	must.Equal(t, err != nil, true, "for: the hypervisor still has power")
 	must.Equal(t, e.daemons.CanWrite(), false, "for: the VM can write")
-	e.waitForOutput(t, "events", "hypervisor kvm1.example.org was not powered off")
+	e.waitForOutput(t, "events", "powering off the whole hypervisor kvm1.example.org is a last resort")
 	e.waitForOutput(t, "events", "may still be able to reach the hypervisor and stop only the VM db1")
 }

@@ -247,7 +247,7 @@ func describeRejectedConn(port, reason string) string {
 		port = "Redis Sentinel"
 	}
 	if reason == "rejected by peer" {
-		reason = "the client aborted the TLS handshake, which counts as a refused login; the client may not trust " +
+		reason = "the client aborted the TLS handshake, which counts as a refused login. The client may not trust " +
 			"the witness's certificate"
 	}
 	return fmt.Sprintf("a connection to the %s port failed (%s)", port, reason)

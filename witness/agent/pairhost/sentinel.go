@@ -192,8 +192,8 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Stop monitoring %s on the Sentinels at %s.", name, strings.Join(addresses, ", "))
 	p.Warnf("Clients will no longer find the primary of %s through the existing Sentinels. Clients can query the "+
-		"witnesses instead. Before you continue, set `sentinel.listen` on the witnesses, and add the witnesses to "+
-		"each client's list of Sentinels (docs/guides/client-routing.md).", name)
+		"witnesses instead. Before you continue, make sure that `sentinel.listen` is set on the witnesses, and "+
+		"that each client lists the witnesses as Sentinels (docs/guides/client-routing.md).", name)
 	return nil
 }
 

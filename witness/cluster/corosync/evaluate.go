@@ -102,7 +102,7 @@ func (Kind) Evaluate(eval *cluster.Evaluator) {
 			text = "no partition is eligible for the quorum device's vote in cluster " + c.Name
 		}
 		if lost := loserNames(c); lost != "" {
-			text += ", and " + lost + " lost the vote"
+			text += ". The device does not vote for " + lost
 		}
 		eval.Conclude("vote.selected", "%s", text)
 	}
@@ -175,7 +175,7 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 					"membership", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is disconnected from the witnesses, and may still be using an earlier vote in a "+
+			why = fmt.Sprintf("%[1]s is disconnected from the witnesses. It may still be using an earlier vote in a "+
 				"different partition. No partition gets the vote until %[1]s reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.

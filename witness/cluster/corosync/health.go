@@ -72,8 +72,8 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices. " +
 				"The witnesses then fence a failed node themselves"},
 			{Text: "option 2: set `algorithm: ffsplit` for the quorum device in corosync.conf"},
-			{Text: "option 3: set `wait_for_all: no` in Quorate, but only if corosync.conf has both `algorithm: lms` " +
-				"and `wait_for_all: 0`. Otherwise this option is unsafe. With this setting, a failed node loses the " +
+			{Text: "option 3: set `wait_for_all: no` in Quorate. This is unsafe unless corosync.conf has both " +
+				"`algorithm: lms` and `wait_for_all: 0`. With this setting, a failed node loses the " +
 				"vote after a timeout"},
 		}
 		return h

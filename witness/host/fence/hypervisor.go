@@ -115,8 +115,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("the virtualization platform did not confirm that hypervisor %s is unreachable and "+
-			"that the VM %s can run nowhere else",
+		return fmt.Errorf("the virtualization platform did not give the required confirmation. It must report "+
+			"that hypervisor %s is unreachable, and that the VM %s can run nowhere else",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",

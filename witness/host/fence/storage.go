@@ -38,8 +38,8 @@ func describeSkippedStorage(cfg *witness.Config, action *cluster.Action) string 
 	case action.AllowStorage || cfg.Host(action.Host).StorageDevice(cfg) == nil:
 		return ""
 	case action.Request != 0:
-		return " To block the host's access to Ceph instead, repeat the command with `--allow-storage`. " +
-			"This works only if the host runs no active primary. This attempt did not block the host."
+		return " This attempt did not block the host's access to Ceph. To block that access, " +
+			"repeat the command with `--allow-storage`. Blocking works only if the host runs no active primary."
 	}
 	return " Quorate will block the host's access to Ceph once every primary on the host has lost its lease."
 }

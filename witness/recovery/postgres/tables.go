@@ -156,7 +156,7 @@ func (j *job) compareWithStandby(
 	onStandby, err := j.readTableStats(ctx, standby.Member, first.Name)
 	if err == nil && same(first, onStandby) {
 		j.addFinding(ruleTables, health.Yes, "table %s is consistent: it has %s on both %s and %s. "+
-			"This check compares only the current copies, not the contents before the primary changed",
+			"This check compares only the current copies, so it cannot detect rows lost in a failover",
 			first.Name, formatTableStats(first), primary.Member, standby.Member)
 		return
 	}

@@ -249,8 +249,8 @@ func listLimitations(r *availability.ServiceMonth) (out []string) {
 	addIf(len(p.ThirdParties) > 0, "The figures do not include outages of these third parties: %s.",
 		strings.Join(p.ThirdParties, ", "))
 	addIf(r.ConnectsOnly, "The real downtime may be longer, because a tcp endpoint tests only connections, not writes.")
-	addIf(r.HiddenDowntime() > 0, "Each incident may have lasted up to %s longer than shown. That is the time "+
-		"between two tests.",
+	addIf(r.HiddenDowntime() > 0, "Each incident may have lasted up to %s longer than shown. That is the interval "+
+		"at which the witnesses test whether the service is available.",
 		formatSeconds(toSeconds(r.HiddenDowntime())))
 	addIf(r.ObjectivesChanged, "The objectives changed during the month. "+
 		"The results are based on the most recent objectives.")

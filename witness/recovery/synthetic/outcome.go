@@ -126,8 +126,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("The new primary lacks %s that a synchronous standby had acknowledged, "+
-			"so the wrong replica was promoted. Preserve the data of that standby too",
+		explanation = fmt.Sprintf("The new primary lacks %s that a synchronous standby had acknowledged. "+
+			"The wrong replica was promoted. Preserve the data of that standby too",
 			textutil.FormatCount(int(o.LostSynchronous), "test transaction"))
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned

@@ -250,10 +250,11 @@ func (p *clusterProcedures) addRollback() {
 		"When the host rejoins, it can discard writes that never reached the new primary. " +
 		"If you need those writes, copy the host's disk first. " +
 		"To prevent split-brain, make sure that the host does not start a writable database when it boots."
-	text := "If the host is still off, power it on manually."
+	text := "If the host is still off, check the precondition below first. Then power the host on manually."
 	powerOn := p.commandsForFenceDevices("fence on", "--reason", "the host is repaired")
 	if len(powerOn) > 0 {
-		text = "If the host is still off, power it on with this command, or manually if no fence device works."
+		text = "If the host is still off, check the precondition below first. " +
+			"Then power the host on with this command, or manually if no fence device works."
 	}
 	p.addDangerousStep(text, precondition, powerOn...)
 	if unblock := p.commandsForFenceDevices("fence unblock", "--reason", "the host was rebooted"); len(unblock) > 0 {

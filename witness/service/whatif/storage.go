@@ -84,7 +84,7 @@ func (s *Scenario) addStorageImpact(impact *Impact) {
 	impact.setOwnEffect(forecast.Effect{
 		Outcome:  outcome,
 		Cause:    CauseStorage,
-		Reason:   "storage " + impact.Component.Name() + " " + reason,
+		Reason:   `storage "` + impact.Component.Name() + `" ` + reason,
 		DataLoss: forecast.NoDataLoss(),
 	})
 	if outcome == forecast.OutcomePauses { // The length of the pause has not been measured.

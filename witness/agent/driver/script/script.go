@@ -136,13 +136,13 @@ func parsePosition(out string) (api.Position, error) {
 		i := strings.LastIndexByte(word, ':')
 		n, err := strconv.ParseUint(word[i+1:], 10, 64)
 		if i < 1 || err != nil {
-			return nil, fmt.Errorf("the script's position action printed %q, but the format must be HISTORY:NUMBER. "+
+			return nil, fmt.Errorf("the script's `position` action printed %q, but the format must be HISTORY:NUMBER. "+
 				"HISTORY names a replication timeline, and NUMBER is the offset in it", word)
 		}
 		p[word[:i]] = n
 	}
 	if len(p) == 0 || len(p) > 32 {
-		return nil, fmt.Errorf("the script's position action printed %d replication positions, but must print 1 to "+
+		return nil, fmt.Errorf("the script's `position` action printed %d replication positions, but must print 1 to "+
 			"32. The format is HISTORY:NUMBER, which is a timeline name and an offset in that timeline. If the "+
 			"service has no data, the script must exit with code 3 instead",
 			len(p))

@@ -311,15 +311,16 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall keys, because the primary %s has no replication history in common with that data "+
-			"(position %s)", api.PossibleLossPrefix, holder.Member, own)
+		return fmt.Sprintf("%sall keys or none, because the agent cannot compare that data with the primary %s",
+			api.PossibleLossPrefix, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))
 	case own[common.history] <= common.offset:
 		return api.PossibleLossPrefix + split +
 			". The database on that member has restarted, so its agent cannot check whether such writes existed"
 	}
-	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, because the member has restarted",
+	return fmt.Sprintf("%s (at least %d bytes). The exact amount is unknown, "+
+		"because the database that had those writes has restarted",
 		split, own[common.history]-common.offset)
 }
 
