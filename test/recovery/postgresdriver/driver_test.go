@@ -102,7 +102,7 @@ func TestDivergedTimelines(t *testing.T) {
 	pg1.waitForWrites()
 	pg1.KillAll(t)
 	g.promoteServer(recovery.StepFailover, pg2)
-	g.expectVerify("loss timeline", "loss.synchronous", "so the wrong replica was promoted",
+	g.expectVerify("loss timeline", "loss.synchronous", "The wrong replica was promoted",
 		"timeline 2 continues timeline 1")
 
 	pg3.runScript("pg_ctl -w -t 120 promote; pg_ctl -w -t 120 stop")
