@@ -387,3 +387,27 @@ func TestAFailoverIsReportedBeforeTheCheckFailuresItCauses(t *testing.T) {
 		runFor(minute, unprotected, check).expectNotifications("ops raised cluster/shop critical")
 	must.Equal(t, w.newestAlert().Stages[0].Kind, alert.Failover)
 }
+
+// In the soak test, a site that failed for the second time caused no notification.
+func TestFlappingHidesNoSiteFailure(t *testing.T) {
+	siteDown := alert.NewCondition(alert.SiteDown, "north", "site north is down")
+	siteDown.Causes = []string{unprotected.Subject}
+	newFlappingAlert := func() *testLeader {
+		w := newTestLeader(t)
+		w.runFor(minute, unprotected).runFor(5*minute).runFor(minute, unprotected).runFor(minute, unprotected, siteDown)
+		must.Equal(t, w.newestAlert().Flapping, true)
+		w.notifications = nil
+		return w
+	}
+	w := newFlappingAlert()
+	w.runFor(10*minute).runFor(minute, siteDown).expectNotifications()
+	w.runFor(10*minute, siteDown).expectNotifications("ops worsened cluster/shop critical")
+
+	// After a whole flap window without a site failure, the next one is notified at once.
+	w = newFlappingAlert()
+	for range 6 {
+		w.runFor(30*minute).runFor(minute, unprotected)
+	}
+	w.expectNotifications()
+	w.runFor(minute, siteDown).expectNotifications("ops worsened cluster/shop critical")
+}

@@ -173,7 +173,7 @@ func (t *Tracker) reviseOpenAlert(v View, a *Alert, activity *alertActivity, gro
 // isRevisionDue reports whether a revision of an open alert is worth a Raft log entry now. A
 // revision that notifies a receiver always is, and so is one that adds a subject to a small alert.
 // Other changes are limited to one per silentRevisionInterval, and for a flapping alert only new
-// subjects count as a change.
+// subjects and a lower rank count as a change.
 func isRevisionDue(a *Alert, revision *Revision, sinceLastRevision time.Duration) bool {
 	if revision.NotificationType != "" || len(revision.Receivers) > 0 {
 		return true
@@ -183,7 +183,9 @@ func isRevisionDue(a *Alert, revision *Revision, sinceLastRevision time.Duration
 		return true
 	}
 	unchanged := revision.Rank == a.Rank && slices.EqualFunc(revision.Conditions, a.Conditions, isSameProblem)
-	needsUpdate := hasNewSubjects || !unchanged && !a.Flapping
+	// An outdated, higher rank would hide the next problem of that rank.
+	mustBeStored := hasNewSubjects || revision.Rank < a.Rank
+	needsUpdate := mustBeStored || !unchanged && !a.Flapping
 	return needsUpdate && sinceLastRevision >= silentRevisionInterval
 }
 
@@ -203,12 +205,14 @@ func (v View) hasAlertSpread(a *Alert, group *conditionGroup, current []Conditio
 
 // hasLastingOutage reports whether an outage that began after the alert was last raised, worsened
 // or escalated has lasted for lastingOutageTime. Time during which notifications were suppressed
-// does not count. Such an outage must be notified even if the alert is flapping.
+// does not count. Such an outage must be notified even if the alert is flapping. So must any other
+// critical problem, such as the failure of a site.
 func (t *Tracker) hasLastingOutage(v View, a *Alert, group *conditionGroup) bool {
 	return slices.ContainsFunc(group.confirmed, func(c *Condition) bool {
 		history := t.histories[c.Subject]
 		since := max(t.unsuppressedSince(history), history.outageSince)
-		return history.isOutage && since > a.PhaseStartedAt && v.Now.Sub(since) >= lastingOutageTime
+		isSerious := history.isOutage || KindOf(c.Kind).Severity == Critical
+		return isSerious && since > a.PhaseStartedAt && v.Now.Sub(since) >= lastingOutageTime
 	})
 }
 
