@@ -38,7 +38,7 @@ func TestDemo(t *testing.T) {
 	b.visitScreen("/timeline", "failover of demo")
 	b.visitScreen("/clusters/demo", "failover of demo")
 	b.activateElement("link", "UTC") // The first link with a time leads to the newest entry.
-	b.waitForText("Failover of demo", "sync-replication", "Write downtime")
+	b.waitForText("Failover of demo", "cannot commit without its synchronous standbys", "Write downtime")
 	b.saveDocsScreenshot("timeline", tallViewport)
 	b.activateElement("DisclosureTriangle", "decided")
 	b.waitForText("primary=pg")

@@ -217,7 +217,8 @@ func TestFencingInterruptsReading(t *testing.T) {
 		must.Equal(t, strings.Contains(request, "/Storage") || strings.Contains(request, "/Power"), false, request)
 	}
 	must.Equal(t, strings.Count(strings.Join(requests, "\n"), "POST "), 1, "only the power-off may be a POST")
-	waitCtl(t, f.WitnessCluster, "hardware health", "db3 power unknown unknown the host is fenced", "db2 power ok")
+	waitCtl(t, f.WitnessCluster, "hardware health", "db2 power ok",
+		"db3 power unknown unknown the hardware is not monitored while the host is fenced")
 }
 
 func TestContracts(t *testing.T) {
