@@ -130,7 +130,7 @@ func (w *walker) fetch(link string) jsonObject {
 		return nil
 	}
 	if w.stopReason == nil && w.requests == maxHardwareRequests {
-		w.stopReason = fmt.Errorf("Quorate's limit of %d Redfish resources was reached",
+		w.stopReason = fmt.Errorf("the witness's limit of %d Redfish resources was reached",
 			maxHardwareRequests)
 	}
 	if w.stopReason != nil {

@@ -105,12 +105,14 @@ func TestCompare(t *testing.T) {
 				{Severe: true, Text: "its power supply is too weak", NextStep: "buy another"},
 			}
 		}, "drift.hardware w2", "w2: its power"},
-		{"a renamed corosync cluster", func(h []ReceivedReport) {
-			h[1].RejectedClients = []RejectedClient{
-				{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9},
-			}
-		}, "drift.refused w2",
-			`the corosync cluster "shop2", which connects from 10.0.0.5. Details: it is not declared`},
+		{
+			"a renamed corosync cluster", func(h []ReceivedReport) {
+				h[1].RejectedClients = []RejectedClient{
+					{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9},
+				}
+			}, "drift.refused w2",
+			`the corosync cluster "shop2", which connects from 10.0.0.5. Details: it is not declared`,
+		},
 		{"a client with an old certificate", func(h []ReceivedReport) {
 			h[2].RejectedClients = []RejectedClient{
 				{Port: "etcd", Client: "db7", Address: "10.0.0.7", Reason: "expired certificate", Count: 2},

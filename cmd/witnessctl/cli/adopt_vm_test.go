@@ -41,7 +41,8 @@ func TestMatchVM(t *testing.T) {
 			"", []platformVM{newTestVM("db1", "a1", "off"), copied}, "2 VMs match db1.example by name only",
 		},
 		"copy with the address": {
-			"", []platformVM{renamed, newTestVM("db1", "b2", "off", address)},
+			"",
+			[]platformVM{renamed, newTestVM("db1", "b2", "off", address)},
 			"  - Candidate VM db1 on lab (uuid b2): power state off",
 		},
 		"other address": {"", []platformVM{newTestVM("db1", "a1", "on", "10.0.9.9")}, "does not have the host's IP"},
