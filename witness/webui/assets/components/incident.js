@@ -103,7 +103,10 @@ function chooseAdvice(incident) {
   const clusterSteps = isHostOrSite && incident.clusters.find(c => c.health.next_steps)?.health.next_steps
   const steps = (clusterSteps || incident.conditions.find(c => c.next_steps)?.next_steps) ?? []
   if (worst?.health.status === 'suspect' && !worst.health.next_steps) {
-    return { text: `The witnesses have not decided on a failover yet. Meanwhile, check whether the primary of ${worst.name} is running and reachable.`, steps: [] }
+    return {
+      text: `The witnesses have not decided on a failover yet. Meanwhile, check whether the primary of ${worst.name} is running and reachable.`,
+      steps: [],
+    }
   }
   const areAllRunning = worst && incident.clusters.every(c => isRunning(c.health) && !c.unobserved)
   if (!isHostOrSite || !areAllRunning) return { steps }
