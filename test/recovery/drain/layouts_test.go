@@ -212,7 +212,10 @@ func (r *testEnv) checkIgnoredCommandsFail(t *testing.T, primary, replica *patro
 		input.Remaining = lab.DefaultTimeout / 30
 		return input
 	}
-	expectStep(t, pooler(`PAUSE "behind"`), shortStep(actionBegin, primary), false, "are not listed as paused")
+	// The driver waits 3 s for the pause, which would leave a short step no margin on a busy machine.
+	pauseStep := shortStep(actionBegin, primary)
+	pauseStep.Remaining *= 3
+	expectStep(t, pooler(`PAUSE "behind"`), pauseStep, false, "are not listed as paused")
 	expectStep(t, r.openPgBouncer(t, "behind"), r.stepInput(actionBegin, primary), true, "has paused its clients")
 	expectStep(t, pooler(`RESUME "behind"`), shortStep(actionEnd, primary), false, "still paused")
 	expectStep(t, r.openPgBouncer(t, "behind"), r.stepInput(actionEnd, nil), true, "has resumed its clients")
