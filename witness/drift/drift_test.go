@@ -108,7 +108,7 @@ func TestCompare(t *testing.T) {
 		{
 			"a renamed corosync cluster", func(h []ReceivedReport) {
 				h[1].RejectedClients = []RejectedClient{
-					{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared here", Count: 9},
+					{Port: PortQnetd, Client: "shop2", Address: "10.0.0.5", Reason: "it is not declared", Count: 9},
 				}
 			}, "drift.refused w2",
 			`the corosync cluster "shop2", which connects from 10.0.0.5. Details: it is not declared`,
