@@ -103,7 +103,7 @@ func (h *commitNotifier) awaitFollower(name string) {
 }
 
 // send sends a request. If a request without entries gets no prompt response, send repeats it on
-// another connection and returns the first result. Otherwise one connection that has stopped
+// another connection and uses the first response. Otherwise one connection that has stopped
 // delivering packets would block all heartbeats until it times out, and cause an election.
 func (h *commitNotifier) send(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.AppendEntriesRequest, res *raft.AppendEntriesResponse,
@@ -128,15 +128,23 @@ func (h *commitNotifier) send(
 	}
 	late := time.NewTimer(h.node.rtts.shortestTo(string(id)) + h.node.majorityTimeout()/10)
 	defer late.Stop()
-	for {
-		select {
-		case r := <-results:
-			*res = r.response
-			return r.err
-		case <-late.C:
-			h.node.background.start(attempt)
+	var r result
+	select {
+	case r = <-results:
+	case <-late.C:
+		isRepeated := h.node.background.start(attempt)
+		r = <-results
+		if r.err != nil && isRepeated {
+			// The other attempt may still succeed, for example if no second connection could be opened.
+			select {
+			case r = <-results:
+			case <-time.After(h.node.majorityTimeout() / 2):
+			case <-lead.ctx.Done():
+			}
 		}
 	}
+	*res = r.response
+	return r.err
 }
 
 // scheduleNextRequestLocked sets how long the calling goroutine of Raft waits for a new entry. Raft

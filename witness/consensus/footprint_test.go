@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -244,6 +245,33 @@ func TestOneStuckConnectionCausesNoElection(t *testing.T) {
 		}
 		if now := l.leader().Term(); now != term {
 			t.Errorf("the term changed from %d to %d", term, now)
+		}
+	})
+}
+
+// A leader that has run out of file descriptors cannot repeat a slow heartbeat.
+func TestSlowHeartbeatsNeedNoSecondConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var cannotDial atomic.Bool
+		l := newSimulatedCluster(t, func(o *Options) {
+			useDefaultTimeouts(o)
+			dial := o.Dial
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				if cannotDial.Load() {
+					return nil, syscall.EMFILE
+				}
+				return dial(ctx, addr)
+			}
+		}, abc...)
+		l.net.SetDelay(func(string, string) time.Duration { return time.Millisecond })
+		lead := l.awaitUpgraded()
+		term := lead.Term()
+		time.Sleep(10 * time.Second)
+		cannotDial.Store(true)
+		l.net.SetDelay(func(string, string) time.Duration { return 150 * time.Millisecond })
+		time.Sleep(time.Minute)
+		if !lead.IsLeader() || lead.Term() != term {
+			t.Error("the leader stepped down, although its followers responded")
 		}
 	})
 }
