@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
@@ -98,7 +98,7 @@ Exit codes: the exit code of the command, 128 + N if signal N killed the command
 			if verbose {
 				level = slog.LevelInfo
 			}
-			code, err := runner.Run(c.Context(), witnesses, escape.NewLogger(c.ErrOrStderr(), level, false))
+			code, err := runner.Run(c.Context(), witnesses, logqueue.NewLogger(c.ErrOrStderr(), level, false))
 			switch {
 			case errors.Is(err, agent.ErrLeaseNotAcquired):
 				code = ExitLeaseNotAcquired

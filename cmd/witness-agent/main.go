@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/internal/usererror"
 )
 
@@ -57,6 +57,7 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
+	logqueue.Flush()
 	if e, ok := errors.AsType[*exitError](err); ok {
 		if e.err != nil {
 			usererror.Print(stderr, "witness-agent", e.err)
@@ -116,5 +117,5 @@ func newLogger(c *cobra.Command, output string) (*slog.Logger, error) {
 	if output != "text" && output != "json" {
 		return nil, fmt.Errorf("--output must be text or json, not %q", output)
 	}
-	return escape.NewLogger(c.ErrOrStderr(), slog.LevelInfo, output == "json"), nil
+	return logqueue.NewLogger(c.ErrOrStderr(), slog.LevelInfo, output == "json"), nil
 }

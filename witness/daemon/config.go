@@ -19,8 +19,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/hw/supervise"
-	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/settings"
 	"github.com/quorate/quorate/witness/audit/trail"
@@ -327,5 +327,5 @@ func (c LogConfig) NewLogger() *slog.Logger {
 	if err := level.UnmarshalText([]byte(c.Level)); err != nil {
 		level = slog.LevelInfo
 	}
-	return escape.NewLogger(os.Stderr, level, c.JSON)
+	return logqueue.NewLogger(os.Stderr, level, c.JSON)
 }

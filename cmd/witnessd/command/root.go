@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/witness/daemon"
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
@@ -35,6 +36,7 @@ clients to the new primary through DNS.`,
 			if err != nil {
 				return err
 			}
+			defer logqueue.Flush()
 			return daemon.Run(cmd.Context(), daemon.Options{Config: *cfg, Log: cfg.Log.NewLogger(), Version: version})
 		},
 	}
