@@ -57,21 +57,22 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
-	logqueue.Flush()
-	if e, ok := errors.AsType[*exitError](err); ok {
-		if e.err != nil {
-			usererror.Print(stderr, "witness-agent", e.err)
-		}
-		return e.code
-	} else if err != nil {
-		usererror.Print(stderr, "witness-agent", err)
-		// These two errors are the negative results of the commands can-take-over and status.
-		if errors.Is(err, errCannotTakeOver) || errors.Is(err, errNotHeld) {
-			return ExitCheckFailed
-		}
-		return ExitError
+	code := ExitOK
+	switch exit, hasCode := errors.AsType[*exitError](err); {
+	case hasCode:
+		code, err = exit.code, exit.err
+	// These two errors are the negative results of the commands can-take-over and status.
+	case errors.Is(err, errCannotTakeOver), errors.Is(err, errNotHeld):
+		code = ExitCheckFailed
+	case err != nil:
+		code = ExitError
 	}
-	return ExitOK
+	logqueue.Flush(func() {
+		if err != nil {
+			usererror.Print(stderr, "witness-agent", err)
+		}
+	})
+	return code
 }
 
 func newRoot() *cobra.Command {

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/cmd/witnessd/command"
 	"github.com/quorate/quorate/fencing/vm/remote"
+	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/doctor"
 )
@@ -27,10 +28,14 @@ func main() {
 	remote.SetRelease(version)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := command.New(version).ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		if !errors.Is(err, doctor.ErrProblemsFound) {
+	err := command.New(version).ExecuteContext(ctx)
+	failed := err != nil && !errors.Is(err, context.Canceled)
+	logqueue.Flush(func() {
+		if failed && !errors.Is(err, doctor.ErrProblemsFound) {
 			usererror.Print(os.Stderr, "witnessd", err)
 		}
+	})
+	if failed {
 		os.Exit(1)
 	}
 }

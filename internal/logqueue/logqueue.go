@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// maxWait is how long a caller waits for its line. It waits so that the last lines before a
-	// crash are not lost while the log is healthy.
+	// maxWait is how long all callers together wait for their lines in one second. They wait so
+	// that the last lines before a crash are not lost while the log is healthy.
 	maxWait = 50 * time.Millisecond
 	// maxQueuedBytes holds several thousand lines.
 	maxQueuedBytes = 2 << 20
@@ -35,16 +35,38 @@ func NewLogger(to io.Writer, level slog.Level, json bool) *slog.Logger {
 	return escape.NewLogger(&queue{to: to, direct: escape.NewLogger(to, slog.LevelWarn, json)}, level, json)
 }
 
-// Flush waits up to two seconds until all loggers have written their queued lines.
-func Flush() {
-	for start := time.Now(); busyQueues.Load() > 0 && time.Since(start) < flushTimeout; {
-		time.Sleep(10 * time.Millisecond)
+// Flush waits up to two seconds until all loggers have written their queued lines, and then calls
+// printLast. If lines are still queued, it limits that call too, so that the program can exit.
+func Flush(printLast func()) {
+	for start := time.Now(); busyQueues.Load() > 0; time.Sleep(10 * time.Millisecond) {
+		if time.Since(start) >= flushTimeout {
+			runAndWait(flushTimeout, printLast)
+			return
+		}
+	}
+	printLast()
+}
+
+// runAndWait runs f in the background, and returns when f has ended or the limit has passed.
+func runAndWait(limit time.Duration, f func()) {
+	done := make(chan struct{})
+	panics.Go(func() {
+		defer close(done)
+		f()
+	})
+	select {
+	case <-done:
+	case <-time.After(limit):
 	}
 }
 
 type queue struct {
 	to     io.Writer
 	direct *slog.Logger // direct bypasses the queue. Only the draining goroutine uses it.
+
+	// Only Write uses these fields, and slog never calls it concurrently.
+	periodStart time.Time
+	waited      time.Duration
 
 	mu       sync.Mutex
 	lines    [][]byte
@@ -58,17 +80,17 @@ func (q *queue) Write(line []byte) (int, error) {
 	if wasIdle := q.push(bytes.Clone(line)); !wasIdle {
 		return len(line), nil
 	}
-	drained := make(chan struct{})
+	start := time.Now()
+	if start.Sub(q.periodStart) >= time.Second {
+		q.periodStart = start
+		q.waited = 0
+	}
 	busyQueues.Add(1)
-	panics.Go(func() {
-		defer close(drained)
+	runAndWait(maxWait-q.waited, func() {
 		defer busyQueues.Add(-1)
 		q.drain()
 	})
-	select {
-	case <-drained:
-	case <-time.After(maxWait):
-	}
+	q.waited += time.Since(start)
 	return len(line), nil
 }
 

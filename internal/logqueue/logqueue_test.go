@@ -33,12 +33,9 @@ func TestBlockedOutputKeepsTheNewestLinesAndCountsTheRest(t *testing.T) {
 			log.Info(strings.Repeat("x", 1000), "number", i)
 		}
 		must.Equal(t, time.Since(start), maxWait)
-		Flush() // This must return although nothing can be written.
+		Flush(func() { <-t.Context().Done() }) // This must return although nothing can be written.
 
-		go func() {
-			Flush()
-			writer.Close()
-		}()
+		go Flush(func() { writer.Close() })
 		var next, lost int
 		for decoder := json.NewDecoder(reader); decoder.More(); {
 			var record struct {
@@ -54,5 +51,25 @@ func TestBlockedOutputKeepsTheNewestLinesAndCountsTheRest(t *testing.T) {
 		}
 		must.Equal(t, next, lines)
 		must.Equal(t, lost > lines/2, true, "the queue must be limited")
+	})
+}
+
+// serialConsole needs less than maxWait for each line.
+type serialConsole struct{}
+
+func (serialConsole) Write(line []byte) (int, error) {
+	time.Sleep(maxWait / 3)
+	return len(line), nil
+}
+
+func TestSlowOutputDoesNotDelayEachLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := NewLogger(serialConsole{}, slog.LevelInfo, false)
+		start := time.Now()
+		for range 100 {
+			log.Info("line")
+		}
+		must.Equal(t, time.Since(start), maxWait)
+		Flush(func() {})
 	})
 }

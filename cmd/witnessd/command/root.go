@@ -7,7 +7,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/witness/daemon"
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
@@ -36,7 +35,6 @@ clients to the new primary through DNS.`,
 			if err != nil {
 				return err
 			}
-			defer logqueue.Flush()
 			return daemon.Run(cmd.Context(), daemon.Options{Config: *cfg, Log: cfg.Log.NewLogger(), Version: version})
 		},
 	}
