@@ -16,6 +16,8 @@ const (
 	maxCommitDelay = 50 * time.Millisecond
 	// distantRoundTrip is the round-trip time from which a follower counts as distant.
 	distantRoundTrip = 5 * time.Millisecond
+	// maxSendFailures is the number of failed attempts after which a repeated request fails.
+	maxSendFailures = 5
 )
 
 // commitNotifier is a Raft transport that tells followers immediately that an entry is committed.
@@ -126,25 +128,51 @@ func (h *commitNotifier) send(
 	if !h.node.runOnWorker(lead, attempt) {
 		return raft.ErrTransportShutdown
 	}
-	late := time.NewTimer(h.node.rtts.shortestTo(string(id)) + h.node.majorityTimeout()/10)
+	late := time.NewTicker(h.node.rtts.shortestTo(string(id)) + h.node.majorityTimeout()/10)
 	defer late.Stop()
-	var r result
-	select {
-	case r = <-results:
-	case <-late.C:
-		isRepeated := h.node.background.start(attempt)
-		r = <-results
-		if r.err != nil && isRepeated {
-			// The other attempt may still succeed, for example if no second connection could be opened.
-			select {
-			case r = <-results:
-			case <-time.After(h.node.majorityTimeout() / 2):
-			case <-lead.ctx.Done():
+	for running, failures := 1, 0; ; {
+		select {
+		case r := <-results:
+			running--
+			failures++
+			// The other attempt may still succeed, for example if no second connection can be opened.
+			if r.err == nil || running == 0 || failures == maxSendFailures {
+				*res = r.response
+				return r.err
+			}
+		case <-late.C:
+			if running < cap(results) && h.node.background.start(attempt) {
+				running++
 			}
 		}
 	}
-	*res = r.response
-	return r.err
+}
+
+// RequestVote implements raft.Transport. It repeats a request that took too long, while this node is
+// still a candidate in that term. A voter with a slow disk can confirm the vote that it has stored in
+// the meantime, but a request for the next term would need all its writes again.
+func (h *commitNotifier) RequestVote(
+	id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, res *raft.RequestVoteResponse,
+) (err error) {
+	for range maxSendFailures {
+		began := time.Now()
+		err = h.NetworkTransport.RequestVote(id, addr, req, res)
+		timedOut := err != nil && time.Since(began) >= h.node.raftRequestTimeout()
+		if !timedOut || !h.node.isCandidateIn(req.Term) {
+			break
+		}
+	}
+	return err
+}
+
+// raftRequestTimeout returns how long the Raft transport waits for one response.
+func (n *Node) raftRequestTimeout() time.Duration {
+	return max(5*n.opts.ElectionTimeout, 2*time.Second)
+}
+
+func (n *Node) isCandidateIn(term uint64) bool {
+	r := n.runningRaft()
+	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term
 }
 
 // scheduleNextRequestLocked sets how long the calling goroutine of Raft waits for a new entry. Raft

@@ -41,6 +41,7 @@ type earlyElection struct {
 	// contactTimeout is how long this node currently waits for the last known leader.
 	contactTimeout time.Duration
 	interval       time.Duration // interval is the time between two checks while the leader is in doubt.
+	backoff        electionBackoff
 
 	lastCheck   time.Time
 	resumedAt   time.Time            // resumedAt is the end of the last pause of this process.
@@ -68,6 +69,7 @@ func newEarlyElection(n *Node, r *raft.Raft) *earlyElection {
 	return &earlyElection{
 		node: n, raftNode: r, configured: normal, applied: normal, contactTimeout: normal.heartbeat,
 		interval:  min(max(n.opts.HeartbeatTimeout/20, 5*time.Millisecond), 50*time.Millisecond),
+		backoff:   electionBackoff{term: r.CurrentTerm()},
 		lastCheck: now, resumedAt: now, preVoteAt: map[string]time.Time{}, probed: make(chan struct{}, 1),
 	}
 }
@@ -119,6 +121,7 @@ func (w *earlyElection) triggerIfDue(ctx context.Context, now time.Time) time.Du
 	if leader != "" {
 		w.leader = string(leader)
 	}
+	w.backoff.observe(now, w.raftNode.CurrentTerm(), leader != "", w.configured.election)
 	w.contactTimeout = w.node.contactTimeout(w.leader)
 	if !w.triggeredAt.IsZero() {
 		heard := leader != "" && now.Sub(contact) < w.configured.heartbeat
@@ -218,9 +221,10 @@ func (w *earlyElection) idleTimeouts(rank int) raftTimeouts {
 	return timeouts
 }
 
-// baseTimeouts returns the configured timeouts, with a leader lease that allows for recent stalls.
+// baseTimeouts returns the configured timeouts, lengthened for recent stalls and failed elections.
 func (w *earlyElection) baseTimeouts() raftTimeouts {
 	timeouts := w.configured
+	timeouts.election = w.backoff.timeout(w.configured.election)
 	timeouts.leaderLease = w.node.majorityTimeout()
 	return timeouts
 }

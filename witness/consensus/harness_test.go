@@ -422,8 +422,9 @@ func testLog(t *testing.T, name string) *slog.Logger {
 // stallStore is an in-memory Raft store whose writes can be made to hang or fail.
 type stallStore struct {
 	*raft.InmemStore
-	gate chan struct{} // gate holds one token while the disk works.
-	full atomic.Bool   // full makes writes of entries fail with ENOSPC.
+	latency atomic.Int64  // latency is the duration of each write in nanoseconds.
+	gate    chan struct{} // gate holds one token while the disk works.
+	full    atomic.Bool   // full makes writes of entries fail with ENOSPC.
 
 	writes atomic.Int64 // writes counts the calls of StoreLogs.
 }
@@ -438,6 +439,7 @@ func newStallStore() *stallStore {
 func (s *stallStore) stall()  { <-s.gate }
 func (s *stallStore) resume() { s.gate <- struct{}{} }
 func (s *stallStore) waitWhileStalled() {
+	time.Sleep(time.Duration(s.latency.Load()))
 	<-s.gate
 	s.gate <- struct{}{}
 }

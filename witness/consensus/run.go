@@ -166,7 +166,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		Stream:          streamLayer{n.transport},
 		MaxPool:         4,
 		MaxRPCsInFlight: 1,
-		Timeout:         max(5*n.opts.ElectionTimeout, 2*time.Second),
+		Timeout:         n.raftRequestTimeout(),
 		Logger:          logger,
 	})
 	fail := func(err error) (*raft.Raft, error) {

@@ -4,7 +4,6 @@ package script
 
 import (
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -38,16 +37,7 @@ func TestFailoverWithBlockedLogs(t *testing.T) {
 				env.Start(t, node)
 			}
 			env.WaitLeader(t)
-			for _, member := range []string{"a", "b"} {
-				agent := env.runCommand(t, "db", member, "")
-				agent.Argv = slices.Concat(wrappers["witness-agent"], agent.Argv)
-				env.hosts[member].MustStart(t, agent)
-			}
-			primary, replica := "a", "b"
-			lab.WaitFor(t, lab.DefaultTimeout, "a primary", func() bool {
-				primary, replica = replica, primary
-				return env.isWriting("db", primary)
-			})
+			primary, replica := env.startPair(t, "db", wrappers["witness-agent"])
 			env.hosts[primary].KillAll(t)
 			lab.WaitFor(t, lab.DefaultTimeout, "the failover", func() bool { return env.isWriting("db", replica) })
 		})

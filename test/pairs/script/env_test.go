@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -62,6 +63,23 @@ func (g *selfFencedEnv) runCommand(t *testing.T, lease, member, extraSettings st
 			"leases: [{name: %s, member: %[3]s, script: {command: [%[5]s, %[2]s]}, %[6]s}]\n",
 		g.URLs(), g.leaseDir(lease), member, lease, lockerPath(t), extraSettings))
 	return lab.Command{Name: lease, Argv: []string{g.agent, "run", "--config", config}}
+}
+
+// startPair starts both agents of a lease, each with the optional command prefix wrapper. It returns
+// the names of the members when one of them is writing.
+func (g *selfFencedEnv) startPair(t *testing.T, lease string, wrapper []string) (primary, replica string) {
+	for member, host := range g.hosts {
+		agent := g.runCommand(t, lease, member, "")
+		agent.Argv = slices.Concat(wrapper, agent.Argv)
+		host.MustStart(t, agent)
+	}
+	lab.WaitFor(t, lab.DefaultTimeout, "a primary", func() bool {
+		return g.isWriting(lease, "a") || g.isWriting(lease, "b")
+	})
+	if g.isWriting(lease, "a") {
+		return "a", "b"
+	}
+	return "b", "a"
 }
 
 // execCommand returns the `witness-agent exec` command for the member, followed by args.
