@@ -204,7 +204,7 @@ func TestExampleWatchers(t *testing.T) {
 	events := env.startExample("events", "sh", env.saveExample("### Follow the events", "sh", "events.sh"))
 	primaryWatcher := env.startExample("holder", "python3",
 		env.saveExample("### Watch a cluster", "python", "watch.py"), "demo")
-	waitOutput(t, primaryWatcher, "pg1 is primary (epoch 1)\n")
+	waitOutput(t, primaryWatcher, `pg1 is primary \(epoch 1\)\n`)
 	// createMarkEvent causes an event by creating a numbered principal, and returns the principal's
 	// name.
 	marks := 0
@@ -220,7 +220,7 @@ func TestExampleWatchers(t *testing.T) {
 	})
 	first := marks
 	must.NoError(t, demo.switchOver(t.Context(), 1))
-	waitOutput(t, primaryWatcher, "pg2 is primary (epoch 2)\n")
+	waitOutput(t, primaryWatcher, `pg2 is primary \(epoch 2\)\n`)
 
 	// The watchers are paused and their witness is killed, so they can only learn the following
 	// changes from the next witness.
@@ -233,7 +233,7 @@ func TestExampleWatchers(t *testing.T) {
 	for _, process := range []*lab.Process{events, primaryWatcher} {
 		must.NoError(t, syscall.Kill(-process.PID, syscall.SIGCONT))
 	}
-	waitOutput(t, primaryWatcher, "pg1 is primary (epoch 3)\n")
+	waitOutput(t, primaryWatcher, `pg1 is primary \(epoch 3\)\n`)
 	waitOutput(t, events, "created principal "+createMarkEvent()+" and")
 	for i := first; i <= marks; i++ {
 		if n := strings.Count(events.Output(), fmt.Sprintf("created principal mark-%d and", i)); n != 1 {

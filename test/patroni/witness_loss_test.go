@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/lab/etcdclient"
 	"github.com/quorate/quorate/test/must"
@@ -199,18 +201,27 @@ func TestWitnessReturns(t *testing.T) {
 }
 
 // waitSameDigest waits until every witness is a voter, and all have reported the same state hash at
-// the same log index. It fails the test at once if two hashes differ at one index.
+// the same log index. It fails the test at once if two hashes differ at one index. It queries the
+// witnesses concurrently, because a client may be writing continuously.
 func (s *stack) waitSameDigest(t *testing.T) {
 	t.Helper()
 	names := lab.Map(s.witnesses.Nodes, func(n *lab.Node) string { return n.Name })
 	slices.Sort(names)
 	seen := map[uint64]map[string]string{} // The keys are the log index and the witness name.
 	lab.Wait(t, waitTimeout, "the same state hash on all witnesses", func(ctx context.Context) error {
-		for _, n := range s.witnesses.Nodes {
-			status, err := n.Status(ctx)
-			if err != nil {
+		statuses := make([]lab.Status, len(names))
+		var queries errgroup.Group
+		for i, n := range s.witnesses.Nodes {
+			queries.Go(func() (err error) {
+				statuses[i], err = n.Status(ctx)
 				return err
-			}
+			})
+		}
+		if err := queries.Wait(); err != nil {
+			return err
+		}
+		for i, n := range s.witnesses.Nodes {
+			status := statuses[i]
 			if status.Node != n.Name || status.Digest == "" || !slices.Equal(status.Voters(), names) {
 				return fmt.Errorf("%s answers %+v, want the voters %v", n.Name, status, names)
 			}
