@@ -133,7 +133,8 @@ func TestWebUIViewerCost(t *testing.T) {
 	var streams sync.WaitGroup
 	streams.Go(func() { stream(streamCtx, "/v1/events/stream?kind=lease-lost", recordFirstMatch(-1, `"cluster":%q`)) })
 	for v := range viewers {
-		streams.Go(func() { stream(streamCtx, live, recordFirstMatch(v, "failover of %s ")) })
+		// This matches the entry in the list "running", whose text changes once the failover is blocked.
+		streams.Go(func() { stream(streamCtx, live, recordFirstMatch(v, `"cluster":%q,"run":`)) })
 	}
 	for i := 0; i < clusters; i += 100 {
 		stopMember[2*i]()
