@@ -38,7 +38,8 @@ type Scheduler struct {
 
 	mu     sync.Mutex
 	status Status
-	// savedVersion belongs to the last backup that this process wrote.
+	// savedPath and savedVersion belong to the last backup that this process wrote.
+	savedPath    string
 	savedVersion stateVersion
 	lastAttempt  time.Time
 }
@@ -87,13 +88,14 @@ func (s *Scheduler) backUpIfDue(now, started time.Time) {
 		return
 	}
 	status := Status{Dir: s.Dir, LastError: s.Status().LastError}
-	files, err := s.listBackups()
-	if err == nil && len(files) > 0 {
-		status.LastUpToDate = files[0].modTime
+	files, err := s.listBackups(now)
+	// A time in the future shows that the clock has changed. The age of that backup is unknown.
+	if i := slices.IndexFunc(files, func(f backupFile) bool { return !f.modTime.After(now) }); i >= 0 {
+		status.LastUpToDate = files[i].modTime
 	}
 	interval := spec.EffectiveInterval()
 	isDue := now.Sub(status.LastUpToDate) >= interval
-	mayRetry := now.Sub(s.lastAttempt) >= min(retryAfter, interval)
+	mayRetry := now.Sub(s.lastAttempt).Abs() >= min(retryAfter, interval)
 	if err == nil && isDue && mayRetry {
 		s.lastAttempt = now
 		if err = s.writeBackup(state, files, now); err == nil {
@@ -126,8 +128,10 @@ type backupFile struct {
 	modTime time.Time
 }
 
-// listBackups returns the backups of this witness cluster in the directory, newest first.
-func (s *Scheduler) listBackups() ([]backupFile, error) {
+// listBackups returns the backups of this witness cluster in the directory, newest first. The clock
+// may have changed, so the last backup of this process always comes first, and other backups with a
+// time in the future come last.
+func (s *Scheduler) listBackups(now time.Time) ([]backupFile, error) {
 	entries, err := os.ReadDir(s.Dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -143,7 +147,16 @@ func (s *Scheduler) listBackups() ([]backupFile, error) {
 			out = append(out, backupFile{filepath.Join(s.Dir, e.Name()), info.ModTime()})
 		}
 	}
-	slices.SortFunc(out, func(a, b backupFile) int { return b.modTime.Compare(a.modTime) })
+	rank := func(f backupFile) int {
+		switch {
+		case f.path == s.savedPath:
+			return -1
+		case f.modTime.After(now):
+			return 1
+		}
+		return 0
+	}
+	slices.SortFunc(out, func(a, b backupFile) int { return cmp.Or(rank(a)-rank(b), b.modTime.Compare(a.modTime)) })
 	return out, nil
 }
 
@@ -151,7 +164,7 @@ func (s *Scheduler) listBackups() ([]backupFile, error) {
 // sets the modification time of the newest file, files[0], to now.
 func (s *Scheduler) writeBackup(state *witness.State, files []backupFile, now time.Time) error {
 	version := stateVersion{state.LastEventSeq(), state.KV.Revision(), state.ConfigVersion}
-	if len(files) > 0 && version == s.savedVersion {
+	if len(files) > 0 && files[0].path == s.savedPath && version == s.savedVersion {
 		return os.Chtimes(files[0].path, now, now)
 	}
 	raw, err := s.Create()
@@ -165,6 +178,7 @@ func (s *Scheduler) writeBackup(state *witness.State, files []backupFile, now ti
 	if err := atomicfile.Write(path, raw, 0o600); err != nil {
 		return err
 	}
+	s.savedPath = path
 	s.savedVersion = version
 	return os.Chtimes(path, now, now) // The time is that of the state, and not that of the disk write.
 }
@@ -172,7 +186,7 @@ func (s *Scheduler) writeBackup(state *witness.State, files []backupFile, now ti
 // pruneBackups deletes the backups that exceed the configured number or age, but never the newest
 // one. It returns the backups that it keeps.
 func (s *Scheduler) pruneBackups(spec *witness.BackupSpec, now time.Time) ([]backupFile, error) {
-	files, err := s.listBackups()
+	files, err := s.listBackups(now)
 	if err != nil {
 		return nil, err
 	}

@@ -17,13 +17,15 @@ import (
 	"github.com/quorate/quorate/witness/membership"
 )
 
+const testRecipient = "age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"
+
 func TestSchedule(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups")
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()
 		apply := func(cmd entry.Command) { _, _ = l.Apply(cmd) }
 		spec := witness.BackupSpec{
-			Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"},
+			Recipients: []string{testRecipient},
 			Interval:   entry.Duration(time.Hour),
 			Keep:       3,
 		}
@@ -82,5 +84,47 @@ func TestSchedule(t *testing.T) {
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != 3 {
 		t.Errorf("%d files, %v", len(entries), err)
+	}
+}
+
+func TestBackupsContinueAfterAClockJump(t *testing.T) {
+	for name, c := range map[string]struct {
+		jump     time.Duration
+		restarts bool
+	}{
+		"ahead":                 {26 * time.Hour, false},
+		"ahead, with restarts":  {26 * time.Hour, true},
+		"behind":                {-26 * time.Hour, false},
+		"behind, with restarts": {-26 * time.Hour, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l, dir := memlog.New(), t.TempDir()
+			must.Get(l.Apply(witness.Configure{Config: witness.Config{Backup: witness.BackupSpec{
+				Recipients: []string{testRecipient}, Interval: entry.Duration(time.Hour), Keep: 2,
+			}}}))(t)
+			var s *Scheduler
+			var createErr error
+			start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
+			check := func(now time.Time) Status {
+				if s == nil || c.restarts {
+					s = &Scheduler{
+						Dir: dir, ClusterName: "c", State: l.State, Log: slog.New(slog.DiscardHandler),
+						Create: func() ([]byte, error) { return []byte("x"), createErr },
+					}
+				}
+				must.Get(l.Apply(membership.RecordChange{Op: membership.OpDemote, Name: "x"}))(t)
+				s.backUpIfDue(now, start)
+				return s.Status()
+			}
+			for _, offset := range []time.Duration{0, time.Hour, c.jump, 2 * time.Hour, 3 * time.Hour, 2 * c.jump} {
+				now := start.Add(offset)
+				must.Equal(t, check(now).LastUpToDate.UTC(), now)
+				must.ReadFile(t, filepath.Join(dir, "c-"+now.Format(timestampLayout)+fileSuffix))
+			}
+			createErr = errors.New("no key")
+			if status := check(start.Add(12 * time.Hour)); !status.Overdue || status.Copies != 2 {
+				t.Errorf("backups have failed for hours: %+v", status)
+			}
+		})
 	}
 }
