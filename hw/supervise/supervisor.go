@@ -72,8 +72,8 @@ type Supervisor struct {
 
 	// healthCheck is nil until Run starts.
 	healthCheck  atomic.Pointer[func(context.Context) error]
-	graceUntil   atomic.Int64 // Health checks are skipped until this time, in Unix nanoseconds.
-	failedChecks atomic.Int32 // failedChecks counts consecutive failed health checks.
+	graceUntil   atomic.Pointer[time.Time] // Health checks are skipped until this time.
+	failedChecks atomic.Int32              // failedChecks counts consecutive failed health checks.
 
 	mu         sync.Mutex
 	lastReport hw.Report
@@ -129,7 +129,7 @@ func Open(c Config, dataDir string, log *slog.Logger) *Supervisor {
 
 // startGrace starts a grace period of length d, during which the watchdog is fed without health
 // checks.
-func (m *Supervisor) startGrace(d time.Duration) { m.graceUntil.Store(time.Now().Add(d).UnixNano()) }
+func (m *Supervisor) startGrace(d time.Duration) { m.graceUntil.Store(new(time.Now().Add(d))) }
 
 // RecordStart writes the marker file that shows that the witness is running, and logs how the
 // previous run ended if its shutdown was not orderly.
@@ -189,7 +189,7 @@ func (m *Supervisor) feedWhileHealthy(ctx context.Context) {
 // the grace period at startup or shutdown. It returns an error if the startup grace period has
 // ended before Run was called.
 func (m *Supervisor) checkHealth(ctx context.Context, timeout time.Duration) error {
-	if time.Now().UnixNano() < m.graceUntil.Load() {
+	if until := m.graceUntil.Load(); until != nil && time.Now().Before(*until) {
 		return nil
 	}
 	check := m.healthCheck.Load()
@@ -206,7 +206,7 @@ func (m *Supervisor) checkHealth(ctx context.Context, timeout time.Duration) err
 // starts a grace period for the shutdown, and returns nil.
 func (m *Supervisor) Run(ctx context.Context, state func() hw.LEDState, healthy func(context.Context) error) error {
 	m.healthCheck.Store(&healthy)
-	m.graceUntil.Store(0)
+	m.graceUntil.Store(nil)
 	defer m.startGrace(stopGracePeriod)
 	pollTicker, ledTicker := time.NewTicker(pollInterval), time.NewTicker(time.Second)
 	defer pollTicker.Stop()

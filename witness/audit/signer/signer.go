@@ -179,7 +179,7 @@ func (n *Signer) signDueCheckpoint(state *witness.State, own *audit.Signer, now 
 			return nil
 		}
 		hasFewEvents := seq-last.Seq < n.opts.CheckpointEvents
-		isRecent := now.Sub(time.UnixMilli(last.Wall)) < maxCheckpointInterval
+		isRecent := now.Sub(time.UnixMilli(last.Wall)).Abs() < maxCheckpointInterval
 		if hasFewEvents && isRecent {
 			return nil
 		}

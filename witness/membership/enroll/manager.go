@@ -301,7 +301,9 @@ func (k *CertManager) renewCertificate(context.Context) error {
 	current := k.Identity.Current()
 	now := time.Now()
 	stored := k.Node.State().CA()
-	if now.Before(pki.RenewAt(current.Leaf)) || stored == nil {
+	// A certificate is not valid yet if it was renewed while the clock was ahead.
+	isCurrent := !now.Before(current.Leaf.NotBefore) && now.Before(pki.RenewAt(current.Leaf))
+	if isCurrent || stored == nil {
 		return nil
 	}
 	ca, _, err := k.loadCA()
@@ -310,6 +312,9 @@ func (k *CertManager) renewCertificate(context.Context) error {
 	}
 	if current.Leaf.CheckSignatureFrom(ca.Cert) != nil {
 		return nil // The certificate is from the user's own CA, or the CA was replaced.
+	}
+	if now.Before(ca.Cert.NotBefore) {
+		return nil // The clock is behind, for example on a board without a real-time clock.
 	}
 	cert, err := ca.Renew(current.Leaf, now)
 	if err == nil {

@@ -138,6 +138,24 @@ func TestRenewal(t *testing.T) {
 	}
 }
 
+// A clock that is far ahead makes a witness renew its certificate. Its peers reject the new one.
+func TestCertificateFromTheFutureIsReplaced(t *testing.T) {
+	k, _ := newFirstWitness(t, pki.WitnessCertLifetime, 0)
+	must.NoError(t, k.importCA(t.Context()))
+	ca, _, err := k.loadCA()
+	must.NoError(t, err)
+	future := must.Get(ca.Renew(k.Identity.Current().Leaf, time.Now().AddDate(2, 0, 0)))(t)
+	path := k.Identity.Files().Cert
+	must.NoError(t, pki.ReplaceFile(path, pki.EncodeCert(future.Raw), 0o644))
+	must.NoError(t, os.Chtimes(path, future.NotBefore, future.NotBefore))
+	must.Equal(t, k.Identity.Current().Leaf.Equal(future), true)
+
+	must.NoError(t, k.renewCertificate(t.Context()))
+	if from := k.Identity.Current().Leaf.NotBefore; from.After(time.Now()) {
+		t.Errorf("the witness cannot connect to its peers until %s", from)
+	}
+}
+
 // newInvitation returns the secret of a new invitation, and a certificate signing request.
 func newInvitation(t *testing.T, k *CertManager) (secret, request string) {
 	text := must.Get(k.Invite(t.Context(), "", "", time.Hour, membership.Inviter{By: "ann"}))(t)
