@@ -22,8 +22,7 @@ import (
 
 const (
 	activeClusters = 100
-	// Each loop of a cluster writes three keys, so a snapshot is due after 28 loops. Raft takes it
-	// within four minutes, which are another 24 loops.
+	// Each loop of a cluster writes three keys, so the test makes over 16,000 writes.
 	patroniLoops = 55
 )
 
@@ -38,6 +37,9 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	disk, _ := flashDisk(t, a, r.firstWitnessFiles()...)
 	// Scrolling the log on an emulated screen would take much of the CPU time.
 	options := []string{"-no-reboot", "-vga", "none"}
+	// Emulation is too slow for this load in real time. With -icount, each instruction takes 2 ns on
+	// the clock of the guest, so it behaves like a small board however busy the host is.
+	options = append(options, "-icount", "shift=1")
 	if *arch == "amd64" {
 		// With the default CPU model, the witness failed its health checks on a busy host.
 		options = append(options, "-cpu", "Nehalem,+rdrand")
