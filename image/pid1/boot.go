@@ -145,6 +145,7 @@ func (sup *supervisor) configureAndRunWitness(ctx context.Context, drivers *driv
 	}
 	logIfError("cannot set the host name", unix.Sethostname([]byte(config.hostname())))
 	drivers.load("nf_tables", "nft_ct")
+	configureConnectionTracking()
 	if err := closeFirewall(); err != nil {
 		return fmt.Errorf("the network stays down because the firewall cannot be enabled: %w", err)
 	}

@@ -59,7 +59,7 @@ func mountKernelFilesystems() error {
 }
 
 // setKernelParameters raises the limit on open files, and sets the parameters that sysctl.d(5) sets
-// on other machines. A parameter that the kernel does not have is not an error.
+// on other machines.
 func setKernelParameters() {
 	// The kernel's default is 4096, and each client needs one file descriptor.
 	logIfError("cannot raise the limit on open files", unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{
@@ -83,14 +83,20 @@ func setKernelParameters() {
 		{"net/ipv6/conf/all/accept_redirects", "0"},
 		{"net/ipv6/conf/default/accept_redirects", "0"},
 	} {
-		f, err := os.OpenFile("/proc/sys/"+s[0], os.O_WRONLY, 0)
-		if err == nil {
-			_, err = f.WriteString(s[1])
-			err = errors.Join(err, f.Close())
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			logf("cannot set a kernel parameter: %v", err)
-		}
+		setSysctl(s[0], s[1])
+	}
+}
+
+// setSysctl sets a parameter below /proc/sys, and logs a failure. A parameter that the kernel does
+// not have is not an error.
+func setSysctl(name, value string) {
+	f, err := os.OpenFile("/proc/sys/"+name, os.O_WRONLY, 0)
+	if err == nil {
+		_, err = f.WriteString(value)
+		err = errors.Join(err, f.Close())
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		logf("cannot set a kernel parameter: %v", err)
 	}
 }
 

@@ -105,10 +105,11 @@ func runWitnessd(ctx context.Context, heartbeats <-chan struct{}) error {
 	case <-heartbeats: // A notification from the previous process must not shorten the start timeout of this one.
 	default:
 	}
+	meminfo, _ := os.ReadFile("/proc/meminfo") // Without it, the lowest memory limit applies.
 	pid, ended, err := startProcess(nil, []string{
 		"NOTIFY_SOCKET=" + notifySocket,
 		fmt.Sprintf("WATCHDOG_USEC=%d", heartbeatTimeout.Microseconds()),
-		"GOMEMLIMIT=96MiB",
+		fmt.Sprintf("GOMEMLIMIT=%dMiB", memoryLimitMiB(string(meminfo))),
 		hw.NotifyStateEnv + "=1",
 	}, func(out *os.File) { readLines(out, writeLine) }, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
 	if err != nil {

@@ -24,13 +24,15 @@ const (
 	activeClusters = 100
 	// Each loop of a cluster writes three keys, so the test makes over 16,000 writes.
 	patroniLoops = 55
+	// After this many loops, all probes go unanswered. The witness then has the most open sockets.
+	loopsWithProbes = 40
 )
 
 // TestMemoryWithActiveClusters runs 100 simulated Patroni clusters against an appliance with
 // machineMiB of RAM. The appliance is the only witness, so it is the Raft leader and has the TLS
 // connections of all members.
 func TestMemoryWithActiveClusters(t *testing.T) {
-	requireFullRun(t, true, "`make image-test` runs this one: it takes at least ten minutes")
+	requireFullRun(t, true, "`make image-test` runs this one: it takes about half an hour")
 	r := newRack(t)
 	a := newAppliance(t, "v9.1.0")
 	a.OnDemand = buildOnDemandPrograms(t, a.Version)
@@ -61,19 +63,30 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	callAPI("PUT", "/v1/config?by=test", string(must.Get(json.Marshal(config))(t)))
 	members := r.startPatroniMembers(m)
 
+	dropProbes := sync.OnceFunc(func() {
+		r.operatorHost.Run(t, "nft", "add table inet probes; "+
+			"add chain inet probes input { type filter hook input priority 0; }; "+
+			"add rule inet probes input tcp dport { 5432, 8008 } drop")
+	})
 	var peakMiB, previousCPU float64
 	var metrics string
 	must.NoError(t, lab.PollEvery(t.Context(), 8*bootTimeout, 15*time.Second, "all loops", func(context.Context) error {
 		metrics = callAPI("GET", "/metrics", "")
 		peakMiB = max(peakMiB, readMetric(t, metrics, "process_resident_memory_bytes")/(1<<20))
 		cpu := readMetric(t, metrics, "process_cpu_seconds_total")
-		must.Equal(t, cpu >= previousCPU, true, "witnessd has restarted")
+		if cpu < previousCPU {
+			t.Fatal("witnessd has restarted")
+		}
 		previousCPU = cpu
 		loops := int64(patroniLoops)
 		for _, member := range members {
 			loops = min(loops, member.CompletedLoops.Load())
 		}
-		t.Logf("after %d loops, witnessd has used %.0f s of CPU time and up to %.0f MiB", loops, cpu, peakMiB)
+		t.Logf("after %d loops, witnessd has used %.0f s of CPU time and up to %.0f MiB (GOMEMLIMIT is %.0f MiB)",
+			loops, cpu, peakMiB, readMetric(t, metrics, "go_gc_gomemlimit_bytes")/(1<<20))
+		if loops >= loopsWithProbes {
+			dropProbes()
+		}
 		return lab.ErrorUnless(loops == patroniLoops, loops)
 	}))
 
@@ -89,7 +102,11 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	if peakMiB > machineMiB/2 {
 		t.Error("witnessd uses more than half of the memory, which leaves too little for an update")
 	}
+	must.Contain(t, callAPI("GET", "/v1/events?kind=signal&cluster=c99", ""), "is unreachable")
 	for _, line := range m.consoleLines() {
+		if strings.Contains(line, "table full") {
+			t.Errorf("the firewall dropped connections: %s", line)
+		}
 		if strings.Contains(strings.ToLower(line), "out of memory") || strings.Contains(line, "SIGABRT") {
 			t.Errorf("witnessd was killed: %s", line)
 		}
