@@ -103,6 +103,7 @@ func (a *Appliance) UKI() ([]byte, error) {
 	if err := errors.Join(kernelErr, stubErr, modulesErr); err != nil {
 		return nil, err
 	}
+	compressModules(modules)
 	initramfs, err := a.buildInitramfs(modules)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package image
 
 import (
 	"bytes"
+	"compress/gzip"
 	"debug/elf"
 	"errors"
 	"fmt"
@@ -74,6 +75,21 @@ func CollectModules(tree string, names []string) (files []File, missing []string
 		files = append(files, File{Path: "/lib/modules/" + name + ".ko", Mode: 0o644, Data: m.data})
 	}
 	return append(files, File{Path: ModuleIndex, Mode: 0o644, Data: []byte(index.String())}), missing, nil
+}
+
+// compressModules replaces each file NAME.ko by NAME.ko.gz. The root file system stays in RAM, and
+// a machine loads only a few of the drivers.
+func compressModules(files []File) {
+	for i, file := range files {
+		if filepath.Ext(file.Path) != ".ko" {
+			continue
+		}
+		var compressed bytes.Buffer
+		w := gzip.NewWriter(&compressed)
+		_, _ = w.Write(file.Data) // Writing to a buffer cannot fail.
+		_ = w.Close()
+		files[i] = File{Path: file.Path + ".gz", Mode: file.Mode, Data: compressed.Bytes()}
+	}
 }
 
 type kernelModule struct {

@@ -3,7 +3,9 @@
 package pid1
 
 import (
+	"compress/gzip"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path"
@@ -90,13 +92,27 @@ func (d *driverLoader) loadLocked(names []string) {
 	}
 }
 
+// insertModule decompresses a module into a temporary file in memory, and loads it into the kernel.
 func insertModule(module string) error {
-	f, err := os.Open(moduleDir + module + ".ko")
+	f, err := os.Open(moduleDir + module + ".ko.gz")
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	return unix.FinitModule(int(f.Fd()), moduleOptions[module], 0)
+	content, err := gzip.NewReader(f)
+	if err != nil {
+		return err
+	}
+	fd, err := unix.MemfdCreate(module, unix.MFD_CLOEXEC)
+	if err != nil {
+		return err
+	}
+	unpacked := os.NewFile(uintptr(fd), module)
+	defer unpacked.Close()
+	if _, err := io.Copy(unpacked, content); err != nil {
+		return err
+	}
+	return unix.FinitModule(fd, moduleOptions[module], 0)
 }
 
 // matchModules returns the modules that support the device with the given modalias.

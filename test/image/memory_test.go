@@ -22,17 +22,17 @@ import (
 
 const (
 	activeClusters = 100
-	// Each loop of a cluster writes three keys, so the test makes over 16,000 writes.
-	patroniLoops = 55
-	// After this many loops, all probes go unanswered. The witness then has the most open sockets.
-	loopsWithProbes = 40
+	// The memory use levels off within this number of Patroni loops.
+	steadyLoops = 20
+	// In the remaining loops, the replicas answer no probes, as after the failure of their site.
+	patroniLoops = steadyLoops + 5
 )
 
 // TestMemoryWithActiveClusters runs 100 simulated Patroni clusters against an appliance with
 // machineMiB of RAM. The appliance is the only witness, so it is the Raft leader and has the TLS
 // connections of all members.
 func TestMemoryWithActiveClusters(t *testing.T) {
-	requireFullRun(t, true, "`make image-test` runs this one: it takes about half an hour")
+	requireFullRun(t, true, "`make image-test` runs this one: it takes about 20 minutes")
 	r := newRack(t)
 	a := newAppliance(t, "v9.1.0")
 	a.OnDemand = buildOnDemandPrograms(t, a.Version)
@@ -64,9 +64,13 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	members := r.startPatroniMembers(m)
 
 	dropProbes := sync.OnceFunc(func() {
+		var replicas []string
+		for cluster := range activeClusters {
+			replicas = append(replicas, memberAddress(2*cluster+1))
+		}
 		r.operatorHost.Run(t, "nft", "add table inet probes; "+
 			"add chain inet probes input { type filter hook input priority 0; }; "+
-			"add rule inet probes input tcp dport { 5432, 8008 } drop")
+			"add rule inet probes input ip daddr { "+strings.Join(replicas, ", ")+" } tcp dport { 5432, 8008 } drop")
 	})
 	var peakMiB, previousCPU float64
 	var metrics string
@@ -84,7 +88,7 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 		}
 		t.Logf("after %d loops, witnessd has used %.0f s of CPU time and up to %.0f MiB (GOMEMLIMIT is %.0f MiB)",
 			loops, cpu, peakMiB, readMetric(t, metrics, "go_gc_gomemlimit_bytes")/(1<<20))
-		if loops >= loopsWithProbes {
+		if loops >= steadyLoops {
 			dropProbes()
 		}
 		return lab.ErrorUnless(loops == patroniLoops, loops)
