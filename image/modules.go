@@ -81,14 +81,10 @@ func CollectModules(tree string, names []string) (files []File, missing []string
 // a machine loads only a few of the drivers.
 func compressModules(files []File) {
 	for i, file := range files {
-		if filepath.Ext(file.Path) != ".ko" {
-			continue
+		if filepath.Ext(file.Path) == ".ko" {
+			files[i].Path += ".gz"
+			files[i].Data = compressGzip(file.Data, gzip.DefaultCompression)
 		}
-		var compressed bytes.Buffer
-		w := gzip.NewWriter(&compressed)
-		_, _ = w.Write(file.Data) // Writing to a buffer cannot fail.
-		_ = w.Close()
-		files[i] = File{Path: file.Path + ".gz", Mode: file.Mode, Data: compressed.Bytes()}
 	}
 }
 

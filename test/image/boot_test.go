@@ -38,6 +38,7 @@ func TestAppliance(t *testing.T) {
 	a := newAppliance(t, "v9.1.0")
 	if *full { // The client libraries take minutes to compile.
 		a.OnDemand = buildOnDemandPrograms(t, a.Version)
+		a.CompressionLevel = highCompressionLevel
 	}
 	files, client := initWitnessFiles(t, "w1", guestIP)
 	disk, size := flashDisk(t, a, files...)
@@ -72,6 +73,10 @@ func TestAppliance(t *testing.T) {
 	t.Logf("after a power cut it votes %.1f s after the kernel's start, %.1f s after power-on",
 		again.Seconds(), time.Since(began).Seconds())
 }
+
+// highCompressionLevel is close to that of a release. With the fastest level, a complete arm64 image
+// is too large for the firmware of a machine with machineMiB.
+const highCompressionLevel = 19
 
 // buildOnDemandPrograms compiles the child programs that a released appliance contains.
 func buildOnDemandPrograms(t *testing.T, version string) map[ondemand.Program][]byte {

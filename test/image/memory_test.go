@@ -36,6 +36,7 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	r := newRack(t)
 	a := newAppliance(t, "v9.1.0")
 	a.OnDemand = buildOnDemandPrograms(t, a.Version)
+	a.CompressionLevel = highCompressionLevel
 	disk, _ := flashDisk(t, a, r.firstWitnessFiles()...)
 	// Scrolling the log on an emulated screen would take much of the CPU time.
 	options := []string{"-no-reboot", "-vga", "none"}
