@@ -168,10 +168,7 @@ func (l *watchedLog) StoreLogs(es []*raft.Log) error {
 	}
 	defer l.timer.startWrite()()
 	l.written.Add(uint64(len(es)))
-	err := l.detectReadOnly(l.LogStore.StoreLogs(l.withCommitIndex(es)))
-	if errors.Is(err, raftlog.ErrSegmentCreate) {
-		l.stuck.Store(true)
-	}
+	err := l.detectStuck(l.detectReadOnly(l.LogStore.StoreLogs(l.withCommitIndex(es))))
 	l.failed.Store(nil)
 	if err != nil {
 		l.failed.Store(&err)
@@ -187,7 +184,15 @@ func (l *watchedLog) DeleteRange(first, last uint64) error {
 		return l.onCommittedTruncation(first, end)
 	}
 	defer l.timer.startWrite()()
-	return l.detectReadOnly(l.LogStore.DeleteRange(first, last))
+	return l.detectStuck(l.detectReadOnly(l.LogStore.DeleteRange(first, last)))
+}
+
+// detectStuck records if err shows that the log must be opened again. It returns err.
+func (l *watchedLog) detectStuck(err error) error {
+	if errors.Is(err, raftlog.ErrSegmentCreate) {
+		l.stuck.Store(true)
+	}
+	return err
 }
 
 // watchedStable wraps Raft's stable store. It times the writes of the term and the vote, and

@@ -442,3 +442,32 @@ func TestFullDiskLosesNothing(t *testing.T) {
 	appendEntries(t, s, last+1, last+20, c, 1)
 	mustClose(t, assertEntriesAfterReopen(t, s, dir, 1, last+20, c))
 }
+
+// raft-wal needs a new segment to delete the end of the log. If that fails, each retry fails too, even
+// after space has been freed. The error must therefore ask for a restart.
+func TestTruncationOnAFullDisk(t *testing.T) {
+	for name, first := range map[string]uint64{"a suffix": 8, "all entries": 1} {
+		t.Run(name, func(t *testing.T) {
+			dir, ballast := mountSmallDisk(t, "18m", 1)
+			c := makeEntries(1, 100)
+			s := mustOpen(t, dir)
+			appendEntries(t, s, 1, 10, c, 1)
+			if os.WriteFile(ballast, make([]byte, 18<<20), 0o600) == nil {
+				t.Fatal("the disk is not full")
+			}
+			// This leaves space for the metadata, but not for a segment.
+			must.NoError(t, os.Truncate(ballast, must.Get(os.Stat(ballast))(t).Size()-int64(segmentSize/2)))
+			if err := s.DeleteRange(first, 10); !errors.Is(err, ErrSegmentCreate) {
+				t.Errorf("deleting: %v", err)
+			}
+			must.NoError(t, os.Remove(ballast))
+			if err := s.StoreLog(c(11)); !errors.Is(err, ErrSegmentCreate) {
+				t.Errorf("storing an entry that the next start would not find: %v", err)
+			}
+			mustClose(t, s)
+			s = mustOpen(t, dir)
+			appendEntries(t, s, first, 20, c, 1)
+			mustClose(t, assertEntriesAfterReopen(t, s, dir, 1, 20, c))
+		})
+	}
+}

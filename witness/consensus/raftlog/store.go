@@ -59,6 +59,9 @@ type Store struct {
 	writeMu sync.Mutex // Raft compacts the log concurrently with appends.
 	synced  uint64     // All entries up to this index are on disk.
 	floor   uint64     // see floorKey
+	// truncateErr is set after a failed deletion of the end of the log. raft-wal v0.4.2 may then have
+	// recorded the deletion on disk but not in memory, so the log must be opened again.
+	truncateErr error
 }
 
 var (
@@ -246,6 +249,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	}
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+	if s.truncateErr != nil {
+		return s.truncateErr
+	}
 	records := make([]*raft.Log, len(logs))
 	for i, l := range logs {
 		var err error
@@ -257,7 +263,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	err := s.wal.StoreLogs(records)
-	if errors.Is(err, wal.ErrSealed) {
+	// An earlier attempt to create a segment may have left its file behind.
+	if errors.Is(err, wal.ErrSealed) || errors.Is(err, os.ErrExist) {
 		return ErrSegmentCreate
 	}
 	// raft-wal has synced the entries if it succeeded. After an error, the next write carries the
@@ -271,10 +278,14 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 // DeleteRange implements raft.LogStore.
 //
 // Raft deletes a prefix after taking a snapshot, a suffix that conflicts with a new leader's log,
-// or all entries when it receives a snapshot. It never deletes from the middle.
+// or all entries when it receives a snapshot. It never deletes from the middle. If the end of the log
+// cannot be deleted, the error is [ErrSegmentCreate].
 func (s *Store) DeleteRange(first, last uint64) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+	if s.truncateErr != nil {
+		return s.truncateErr
+	}
 	logFirst, err := s.wal.FirstIndex()
 	if err != nil {
 		return err
@@ -296,6 +307,10 @@ func (s *Store) DeleteRange(first, last uint64) error {
 		s.synced = min(s.synced, newLast)
 	}
 	if err := s.wal.DeleteRange(first, last); err != nil {
+		if last >= logLast {
+			s.truncateErr = fmt.Errorf("%w. Cause: %w", ErrSegmentCreate, err)
+			return s.truncateErr
+		}
 		return err
 	}
 	if logFirst < first && first <= logLast {
@@ -311,7 +326,7 @@ func (s *Store) Close() error {
 	defer s.writeMu.Unlock()
 	var err error
 	// After a clean shutdown no write is torn, so the next Open can require the last entry.
-	if last, e := s.wal.LastIndex(); e == nil && last > s.floor {
+	if last, e := s.wal.LastIndex(); e == nil && last > s.floor && s.truncateErr == nil {
 		err = s.setFloor(last)
 	}
 	err = errors.Join(err, s.wal.Close(), s.stable.Close())
