@@ -25,7 +25,7 @@ const (
 	// The memory use levels off within this number of Patroni loops.
 	steadyLoops = 20
 	// In the remaining loops, the replicas answer no probes, as after the failure of their site.
-	patroniLoops = steadyLoops + 5
+	patroniLoops = steadyLoops + 12
 )
 
 // TestMemoryWithActiveClusters runs 100 simulated Patroni clusters against an appliance with
@@ -103,7 +103,7 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 		}
 	}
 	must.Equal(t, primaries, activeClusters)
-	must.Contain(t, callAPI("GET", "/v1/status", ""), `"c99"`)
+	must.Contain(t, callAPI("GET", "/v1/clusters/c99", ""), `"primary":"`)
 	if peakMiB > machineMiB/2 {
 		t.Error("witnessd uses more than half of the memory, which leaves too little for an update")
 	}
