@@ -194,7 +194,9 @@ func (s *Scheduler) pruneBackups(spec *witness.BackupSpec, now time.Time) ([]bac
 	for i, f := range files {
 		isSurplus := i >= spec.EffectiveKeep()
 		isTooOld := spec.MaxAge > 0 && now.Sub(f.modTime) > time.Duration(spec.MaxAge)
-		if i > 0 && (isSurplus || isTooOld) {
+		// If the clock is behind, a backup from the future is the newest until this process writes one.
+		mayBeNewest := i == 0 || s.savedPath == "" && f.modTime.After(now)
+		if !mayBeNewest && (isSurplus || isTooOld) {
 			err = errors.Join(err, os.Remove(f.path))
 			continue
 		}
