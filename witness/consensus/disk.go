@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/tick"
-	"github.com/quorate/quorate/witness/consensus/raftlog"
 )
 
 // IsDiskReadOnly reports whether the data directory has stopped accepting writes, as happens when
@@ -91,9 +90,9 @@ func (n *Node) watchDisk(ctx context.Context) error {
 			n.stores.log.readOnly.Store(true)
 			readOnly = true
 			n.disconnectOnReadOnlyDisk(n.runningRaft())
-		case n.stores.log.stuck.Load():
+		case n.stores.log.stuck.Load() != nil:
 			// No write to the log can succeed any more.
-			return raftlog.ErrSegmentCreate
+			return *n.stores.log.stuck.Load()
 			// SD cards stall for seconds and then recover, which only costs the leadership. The
 			// process stops only after a much longer stall.
 		case age > stallFactor*limit:

@@ -50,7 +50,7 @@ func TestElectionBackoffEnds(t *testing.T) {
 		second      int64
 		term        uint64
 		hasLeader   bool
-		wantSeconds time.Duration
+		wantSeconds float64
 	}{
 		{"a leader", 0, 5, true, 1},
 		{"a long partition", 100, 5, false, 1},
@@ -64,7 +64,7 @@ func TestElectionBackoffEnds(t *testing.T) {
 		{"no further attempt", 150, 54, false, 1},
 	} {
 		backoff.observe(time.Unix(step.second, 0), step.term, step.hasLeader, time.Second)
-		if got := backoff.timeout(time.Second); got != step.wantSeconds*time.Second {
+		if got := backoff.timeout(time.Second); got.Seconds() != step.wantSeconds {
 			t.Errorf("%s at %d s: the timeout is %s", step.name, step.second, got)
 		}
 	}

@@ -140,6 +140,28 @@ func TestDiskLostForGoodStopsTheNode(t *testing.T) {
 	})
 }
 
+// A former leader has to delete its uncommitted entry when it returns.
+func TestFailedTruncationStopsTheNode(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		old := l.awaitUpgraded()
+		go func() {
+			time.Sleep(time.Millisecond)
+			_, _ = old.Propose(t.Context(), entry.Noop{})
+			l.disks[old.name].log.full.Store(true)
+		}()
+		l.isolateFor(20*time.Second, old.name)
+		select {
+		case err := <-old.done:
+			delete(l.nodes, old.name)
+			if !errorContains(err, "no space left") {
+				t.Errorf("Run ended with %v", err)
+			}
+		case <-time.After(time.Minute):
+			t.Error("the witness keeps running, although it cannot store entries")
+		}
+	})
+}
+
 func TestHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newSimulatedCluster(t, func(o *Options) { o.DiskTimeout = 2 * time.Second }, abc...)

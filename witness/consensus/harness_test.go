@@ -424,7 +424,7 @@ type stallStore struct {
 	*raft.InmemStore
 	latency atomic.Int64  // latency is the duration of each write in nanoseconds.
 	gate    chan struct{} // gate holds one token while the disk works.
-	full    atomic.Bool   // full makes writes of entries fail with ENOSPC.
+	full    atomic.Bool   // full makes writes and deletions of entries fail with ENOSPC.
 
 	writes atomic.Int64 // writes counts the calls of StoreLogs.
 }
@@ -457,6 +457,14 @@ func (s *stallStore) StoreLogs(l []*raft.Log) error {
 	}
 	return s.InmemStore.StoreLogs(l)
 }
+
+func (s *stallStore) DeleteRange(first, last uint64) error {
+	if s.full.Load() {
+		return fmt.Errorf("%w. Cause: %w", raftlog.ErrSegmentCreate, syscall.ENOSPC)
+	}
+	return s.InmemStore.DeleteRange(first, last)
+}
+
 func (s *stallStore) Set(k, v []byte) error { s.waitWhileStalled(); return s.InmemStore.Set(k, v) }
 func (s *stallStore) SetUint64(k []byte, v uint64) error {
 	s.waitWhileStalled()

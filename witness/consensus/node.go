@@ -183,6 +183,7 @@ func Open(o Options) (*Node, error) {
 	n.events = newEventQueue(n.metrics.dropped)
 	n.setUpStateMachineHooks(last)
 	st.log.onCommittedTruncation = n.saveLostEntries
+	st.log.disconnect = func() { n.transport.setIsolated(true) }
 	if len(o.GossipKey) > 0 {
 		if n.gossipKeys, err = memberlist.NewKeyring(nil, o.GossipKey); err != nil {
 			return nil, errors.Join(

@@ -127,8 +127,10 @@ type watchedLog struct {
 	raft.LogStore
 	timer   writeTimer
 	written atomic.Uint64 // written counts the entries that were passed to StoreLogs.
-	// stuck is set once no write can succeed anymore. The disk monitor then stops the node.
-	stuck atomic.Bool
+	// stuck holds the error once no write can succeed. The disk monitor then stops the node.
+	stuck atomic.Pointer[error]
+	// disconnect cuts this node off from the other witnesses. It may be nil.
+	disconnect func()
 
 	readOnly atomic.Bool // readOnly is set once the file system has become read-only.
 
@@ -184,13 +186,19 @@ func (l *watchedLog) DeleteRange(first, last uint64) error {
 		return l.onCommittedTruncation(first, end)
 	}
 	defer l.timer.startWrite()()
-	return l.detectStuck(l.detectReadOnly(l.LogStore.DeleteRange(first, last)))
+	err := l.detectStuck(l.detectReadOnly(l.LogStore.DeleteRange(first, last)))
+	if errors.Is(err, raftlog.ErrSegmentCreate) && l.disconnect != nil {
+		// Raft can still read entries that the next start will not find. It must not confirm them
+		// to a later leader.
+		l.disconnect()
+	}
+	return err
 }
 
 // detectStuck records if err shows that the log must be opened again. It returns err.
 func (l *watchedLog) detectStuck(err error) error {
 	if errors.Is(err, raftlog.ErrSegmentCreate) {
-		l.stuck.Store(true)
+		l.stuck.Store(&err)
 	}
 	return err
 }
