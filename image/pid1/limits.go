@@ -16,7 +16,7 @@ const (
 	minMemoryLimitMiB = 40
 )
 
-// configureConnectionTracking makes room for the witness's probes in the firewall's connection table.
+// configureConnectionTracking enlarges the firewall's connection table and shortens its timeouts.
 // The module nf_conntrack must be loaded.
 //
 // The kernel sizes that table by the amount of RAM, and remembers a closed or unanswered connection

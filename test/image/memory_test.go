@@ -23,7 +23,7 @@ import (
 const (
 	activeClusters = 100
 	// The memory use levels off within this number of Patroni loops.
-	steadyLoops = 20
+	steadyLoops = 55
 	// In the remaining loops, the replicas answer no probes, as after the failure of their site.
 	patroniLoops = steadyLoops + 12
 )
@@ -32,7 +32,7 @@ const (
 // machineMiB of RAM. The appliance is the only witness, so it is the Raft leader and has the TLS
 // connections of all members.
 func TestMemoryWithActiveClusters(t *testing.T) {
-	requireFullRun(t, true, "`make image-test` runs this one: it takes about 20 minutes")
+	requireFullRun(t, true, "`make image-test` runs this one: it takes at least 30 minutes")
 	r := newRack(t)
 	a := newAppliance(t, "v9.1.0")
 	a.OnDemand = buildOnDemandPrograms(t, a.Version)
@@ -41,7 +41,7 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	// Scrolling the log on an emulated screen would take much of the CPU time.
 	options := []string{"-no-reboot", "-vga", "none"}
 	// Emulation is too slow for this load in real time. With -icount, each instruction takes 2 ns on
-	// the clock of the guest, so it behaves like a small board however busy the host is.
+	// the clock of the guest, so its speed does not depend on the load of the host.
 	options = append(options, "-icount", "shift=1")
 	if *arch == "amd64" {
 		// With the default CPU model, the witness failed its health checks on a busy host.
