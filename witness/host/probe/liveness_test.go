@@ -1,12 +1,14 @@
 package probe
 
 import (
+	"context"
 	"encoding/json"
 	"net"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/entry"
@@ -68,8 +70,16 @@ func TestActiveConnectionIsASignOfLife(t *testing.T) {
 		t.Fatalf("an idle connection counts as a sign of life: %s", sign)
 	}
 	asked := time.Now()
-	must.Get(client.Write([]byte("renew")))(t)
+	// A single packet could appear older than the request, because the kernel measures its age in
+	// timer ticks, and because the call to w2 takes time.
+	stopSending := must.Run(t, func(ctx context.Context) (err error) {
+		for err == nil && retry.Sleep(ctx, socketPollInterval) {
+			_, err = client.Write([]byte("renew"))
+		}
+		return err
+	})
 	sign := w1.SignOfLifeSince(t.Context(), "h1", asked, 10*time.Second)
+	stopSending()
 	if !strings.Contains(sign, "responds to w2 by sending packets from its address 127.0.0.7") {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}
