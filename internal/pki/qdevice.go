@@ -76,9 +76,9 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 // its certificate themselves, so an operator does not have to create, copy or renew anything.
 //
 // cluster is the name of the witness cluster. sign issues the server certificate, and is called
-// again when that is due for renewal. records returns the current records of issued certificates.
-// They are used to reject a client certificate that a removed witness could have forged with the CA
-// key.
+// again when that is due for renewal. If it fails, the old certificate is used until it expires.
+// records returns the current records of issued certificates. They are used to reject a client
+// certificate that a removed witness could have forged with the CA key.
 func (id *Identity) QnetdTLSConfig(
 	cluster string, sign func() (*tls.Certificate, error), records func() IssuedCerts,
 ) *tls.Config {
@@ -87,14 +87,19 @@ func (id *Identity) QnetdTLSConfig(
 	getCertificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if cached != nil && time.Now().Before(RenewAt(cached.Leaf)) {
+		now := time.Now()
+		// A certificate that was signed while the clock was ahead is not valid yet.
+		isValid := cached != nil && !now.Before(cached.Leaf.NotBefore) && now.Before(cached.Leaf.NotAfter)
+		if isValid && now.Before(RenewAt(cached.Leaf)) {
 			return cached, nil
 		}
 		next, err := sign()
 		if err == nil {
 			cached = next
+		} else if !isValid {
+			return nil, err
 		}
-		return cached, err
+		return cached, nil
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,

@@ -1,7 +1,9 @@
 package pki
 
 import (
+	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"testing"
 	"time"
 
@@ -45,5 +47,41 @@ func TestCertificateIsValidOnlyAtItsPort(t *testing.T) {
 	}
 	if CheckQdevice(nil, "quorate") == nil {
 		t.Error("no certificate is enough")
+	}
+}
+
+func TestQnetdCertificateRenewal(t *testing.T) {
+	now := time.Now()
+	ca := must.Get(NewCA("quorate", CALifetime, now.Add(-2*WitnessCertLifetime)))(t)
+	key := must.Get(NewKey())(t)
+	cases := map[string]struct {
+		age                time.Duration // age is that of the cached certificate.
+		canSign, wantValid bool
+	}{
+		"a valid certificate outlasts a failed renewal": {WitnessCertLifetime - time.Hour, false, true},
+		"an expired certificate is not used":            {WitnessCertLifetime + time.Hour, false, false},
+		"a certificate from the future is replaced":     {-72 * time.Hour, true, true},
+	}
+	for name, tc := range cases {
+		t.Run(name, func(t *testing.T) {
+			signedAt, canSign := now.Add(-tc.age), true
+			sign := func() (*tls.Certificate, error) {
+				if !canSign {
+					return nil, errors.New("the CA key is not available")
+				}
+				leaf, err := ca.SignQnetd("Qnetd Server", key.Public(), signedAt)
+				return &tls.Certificate{Leaf: leaf}, err
+			}
+			server := newWitnessIdentity(t, ca, "a", time.Hour, now).QnetdTLSConfig("quorate", sign, nil)
+			getCertificate := must.Get(server.GetConfigForClient(nil))(t).GetCertificate
+			must.Get(getCertificate(nil))(t)
+
+			signedAt, canSign = now, tc.canSign
+			cert, err := getCertificate(nil)
+			must.Equal(t, err == nil, tc.wantValid, err)
+			if err == nil && cert.Leaf.NotBefore.After(now) {
+				t.Error("the certificate is not valid yet")
+			}
+		})
 	}
 }
