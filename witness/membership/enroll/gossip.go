@@ -23,10 +23,13 @@ type GossipKeyring interface {
 // change. It is also the interval between checks for a new key.
 const gossipStepInterval = time.Second
 
+// gossipRetryInterval is the pause after a failed key change.
+const gossipRetryInterval = 10 * time.Second
+
 // RotateGossipKey keeps removed witnesses out of gossip, and runs until ctx is done. Once a witness
 // has been removed, derive computes the gossip key from the newest data key, which encrypts the
-// secrets in the state and which only the current witnesses have. Failures are logged, and the
-// result is always nil.
+// secrets in the state and which only the current witnesses have. A failed change is logged and
+// retried. The result is always nil.
 func (k *CertManager) RotateGossipKey(
 	ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error),
 ) error {
@@ -43,6 +46,8 @@ func (k *CertManager) RotateGossipKey(
 			k.Log.Warn("cannot replace the key that encrypts the gossip traffic between witnesses. "+
 				"A removed witness may still be able to read and send that traffic",
 				"err", err)
+			retry.Sleep(ctx, gossipRetryInterval)
+			continue
 		}
 		current = next
 	}
