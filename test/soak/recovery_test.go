@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
@@ -95,6 +97,25 @@ func (d *deployment) checkCluster(ctx context.Context, c *cluster, since time.Ti
 	out, err := c.servers[0].Host.TryRun(ctx, "crm_mon", "-1")
 	online := fmt.Sprintf("Online: [ %s %s ]", c.servers[0].Name, c.servers[1].Name)
 	return errors.Join(err, lab.CheckContains(out, online), c.client.CheckAckedSince(since, ""))
+}
+
+// maxBackupAge allows for a few backups that fail because of a fault.
+const maxBackupAge = 5 * time.Minute
+
+// checkBackups returns an error unless each witness is new or has written a backup recently. It uses
+// the time of the last inode change, which a witness with a wrong clock cannot set.
+func (d *deployment) checkBackups(context.Context) error {
+	isRecent := func(path string) bool {
+		var info syscall.Stat_t
+		return syscall.Stat(path, &info) == nil && time.Since(time.Unix(info.Ctim.Unix())) < maxBackupAge
+	}
+	for _, n := range d.witnesses.Nodes {
+		backups, _ := filepath.Glob(n.Dir + "/data/backups/*.backup") // The pattern is valid.
+		if !isRecent(n.Dir+"/witnessd.yaml") && !slices.ContainsFunc(backups, isRecent) {
+			return fmt.Errorf("%s has written no backup for %s", n.Name, maxBackupAge)
+		}
+	}
+	return nil
 }
 
 // checkNoExecution returns an error while a plan or a drill runs.

@@ -69,6 +69,8 @@ func TestSoak(t *testing.T) {
 	defer r.writeSummary(t, r.startSampling(t))
 	r.logProgress("Testing the fence devices. The logs are in %s.", r.lab.LogDir())
 	r.testFenceDevices(t)
+	r.logProgress("Filling the histories of the witnesses.")
+	r.fillHistories(t)
 	r.enableFeatures(t)
 	r.recoverAndVerify(t, r.started)
 
@@ -221,6 +223,7 @@ func (r *run) recoverAndVerify(t *testing.T, began time.Time) {
 			})
 		}
 	}
+	r.waitUntil(t, "recent backups", r.checkBackups)
 	r.verifyHistory(t)
 	r.saveEvents(t)
 	load := strings.Fields(lab.ReadFile(t, "/proc/loadavg"))[0]
