@@ -7,7 +7,9 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"math"
 	"net"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -24,8 +26,9 @@ const (
 	activeClusters = 100
 	// The memory use levels off within this number of Patroni loops.
 	steadyLoops = 55
-	// In the remaining loops, the replicas answer no probes, as after the failure of their site.
-	patroniLoops = steadyLoops + 12
+	// Then no host answers probes any more. The test continues for this number of loops after the
+	// witness has reported all hosts as unreachable.
+	unreachableLoops = 12
 )
 
 // TestMemoryWithActiveClusters runs 100 simulated Patroni clusters against an appliance with
@@ -64,35 +67,39 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 	callAPI("PUT", "/v1/config?by=test", string(must.Get(json.Marshal(config))(t)))
 	members := r.startPatroniMembers(m)
 
+	var earlierLines int
 	dropProbes := sync.OnceFunc(func() {
-		var replicas []string
-		for cluster := range activeClusters {
-			replicas = append(replicas, memberAddress(2*cluster+1))
-		}
+		earlierLines = len(m.consoleLines())
 		r.operatorHost.Run(t, "nft", "add table inet probes; "+
 			"add chain inet probes input { type filter hook input priority 0; }; "+
-			"add rule inet probes input ip daddr { "+strings.Join(replicas, ", ")+" } tcp dport { 5432, 8008 } drop")
+			"add rule inet probes input tcp dport { 5432, 8008 } drop")
 	})
 	var peakMiB, previousCPU float64
-	var metrics string
-	must.NoError(t, lab.PollEvery(t.Context(), 8*bootTimeout, 15*time.Second, "all loops", func(context.Context) error {
-		metrics = callAPI("GET", "/metrics", "")
+	lastLoop := int64(math.MaxInt64)
+	must.NoError(t, lab.PollEvery(t.Context(), time.Hour, 15*time.Second, "all loops", func(context.Context) error {
+		metrics := callAPI("GET", "/metrics", "")
 		peakMiB = max(peakMiB, readMetric(t, metrics, "process_resident_memory_bytes")/(1<<20))
 		cpu := readMetric(t, metrics, "process_cpu_seconds_total")
 		if cpu < previousCPU {
 			t.Fatal("witnessd has restarted")
 		}
 		previousCPU = cpu
-		loops := int64(patroniLoops)
+		loops := lastLoop
 		for _, member := range members {
 			loops = min(loops, member.CompletedLoops.Load())
 		}
 		t.Logf("after %d loops, witnessd has used %.0f s of CPU time and up to %.0f MiB (GOMEMLIMIT is %.0f MiB)",
 			loops, cpu, peakMiB, readMetric(t, metrics, "go_gc_gomemlimit_bytes")/(1<<20))
-		if loops >= steadyLoops {
-			dropProbes()
+		if loops < steadyLoops {
+			return fmt.Errorf("only %d loops are complete", loops)
 		}
-		return lab.ErrorUnless(loops == patroniLoops, loops)
+		dropProbes()
+		// The loops follow the clock of the host, but the probes follow the slower clock of the guest.
+		if reported := countUnreachableHosts(m.consoleLines()[earlierLines:]); reported < len(members) {
+			return fmt.Errorf("%d hosts were reported as unreachable after %d loops", reported, loops)
+		}
+		lastLoop = min(lastLoop, loops+unreachableLoops)
+		return lab.ErrorUnless(loops == lastLoop, loops)
 	}))
 
 	primaries := 0
@@ -116,6 +123,18 @@ func TestMemoryWithActiveClusters(t *testing.T) {
 			t.Errorf("witnessd was killed: %s", line)
 		}
 	}
+}
+
+var unreachableReport = regexp.MustCompile(`reports that (\w+) is unreachable`)
+
+func countUnreachableHosts(console []string) int {
+	hosts := map[string]bool{}
+	for _, line := range console {
+		if match := unreachableReport.FindStringSubmatch(line); match != nil {
+			hosts[match[1]] = true
+		}
+	}
+	return len(hosts)
 }
 
 // memberAddress returns an address in the rack that neither a witness nor the operator's host has.
