@@ -78,28 +78,45 @@ func isTrue(value string) bool {
 // the node's readiness would flap on a busy machine.
 const maxCIBAge = 10 * time.Second
 
-// queryCIB returns the CIB from this node's Pacemaker, and also looks up the node's name if it is
-// not known yet. If the context ends first, it returns the previous CIB, unless that is older than
-// maxCIBAge.
-func (p *pacemaker) queryCIB(ctx context.Context) (*cib, error) {
+// queryResult is the CIB as this node's Pacemaker has reported it. It is never modified.
+type queryResult struct {
+	cib
+	localNode string
+	readAt    time.Time
+}
+
+// queryCIB returns the current CIB. It also looks up the node's name if that is not known yet.
+func (p *pacemaker) queryCIB(ctx context.Context) (*queryResult, error) {
+	result := new(queryResult)
+	if last := p.lastQuery.Load(); last != nil {
+		result.localNode = last.localNode
+	}
 	text, err := runCommand(ctx, "cibadmin", "--query")
-	if err == nil && p.node == "" {
+	if err == nil && result.localNode == "" {
 		var output []byte
-		if output, err = runCommand(ctx, "crm_node", "--name"); err == nil {
-			p.node = strings.TrimSpace(string(output))
-		}
-	}
-	c := new(cib)
-	if err == nil {
-		err = xml.Unmarshal(text, c)
+		output, err = runCommand(ctx, "crm_node", "--name")
+		result.localNode = strings.TrimSpace(string(output))
 	}
 	if err == nil {
-		p.cib = c
-		p.cibReadAt = time.Now()
-	} else if ctx.Err() == nil || time.Since(p.cibReadAt) > maxCIBAge {
+		err = xml.Unmarshal(text, &result.cib)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("cannot query Pacemaker: %w", err)
 	}
-	return p.cib, nil
+	result.readAt = time.Now()
+	p.lastQuery.Store(result)
+	return result, nil
+}
+
+// queryCIBOrCache is like queryCIB. If the context ends first, it returns the previous result,
+// unless that is older than maxCIBAge.
+func (p *pacemaker) queryCIBOrCache(ctx context.Context) (*queryResult, error) {
+	result, err := p.queryCIB(ctx)
+	hasTimedOut := err != nil && ctx.Err() != nil
+	if last := p.lastQuery.Load(); hasTimedOut && last != nil && time.Since(last.readAt) <= maxCIBAge {
+		return last, nil
+	}
+	return result, err
 }
 
 // findNode returns the node with the given name, or an empty node if there is none.

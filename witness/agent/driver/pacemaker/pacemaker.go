@@ -16,6 +16,7 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
@@ -38,11 +39,9 @@ type pacemaker struct {
 	markerFiles
 	lease string
 
-	// These fields cache this node's name, the last CIB (Pacemaker's configuration and status), and
-	// the time at which it was read. Stop does not use them.
-	node      string
-	cib       *cib
-	cibReadAt time.Time
+	// lastQuery is the result of the last successful query, or nil. Status runs concurrently with the
+	// other methods.
+	lastQuery atomic.Pointer[queryResult]
 }
 
 // New validates the configuration and returns a driver. It does not contact Pacemaker.
@@ -85,7 +84,7 @@ func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
 	}
 	limited, cancel := withHalfTimeout(ctx)
 	defer cancel()
-	c, err := p.queryCIB(limited)
+	c, err := p.queryCIBOrCache(limited)
 	var problem error
 	switch {
 	case err != nil && !mayBeRunning && !startWaiting:
@@ -94,9 +93,9 @@ func (p *pacemaker) Status(ctx context.Context) (driver.Status, error) {
 	// The error is ignored if resources may be running, or if a start action is waiting. A
 	// Pacemaker that starts the resource is alive, however slow it is.
 	case mayBeRunning:
-		problem = c.checkNoFailedResource(p.node, p.lease)
+		problem = c.checkNoFailedResource(c.localNode, p.lease)
 	default:
-		problem = c.checkNodeEligible(p.node, p.lease, p.Ticket)
+		problem = c.checkNodeEligible(c.localNode, p.lease, p.Ticket)
 	}
 	if problem != nil {
 		status.IneligibleReason = problem.Error()
@@ -150,7 +149,6 @@ func (p *pacemaker) Follow(ctx context.Context, _ driver.Holder) (string, error)
 		return "", nil
 	}
 	// A cached CIB must not be used, because the ticket may have been granted since.
-	p.cibReadAt = time.Time{}
 	c, err := p.queryCIB(ctx)
 	if err == nil && c.isTicketOrphaned(p.Ticket, p.holderAttribute()) {
 		_, err = runCommand(ctx, "crm_ticket", "--ticket", p.Ticket, "--revoke", "--force")

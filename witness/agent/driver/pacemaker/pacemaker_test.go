@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/xml"
 	"errors"
+	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -143,4 +145,30 @@ func TestCheckNodeEligible(t *testing.T) {
 	if !withoutHolder.isTicketOrphaned("T", "lease-shop") || withHolder.isTicketOrphaned("T", "lease-shop") {
 		t.Error("a ticket is left over if no node holds the lease, and only then")
 	}
+}
+
+// TestFollowAndStatusShareTheCIB checks that Follow neither uses nor discards the CIB that Status
+// keeps for a slow Pacemaker. With the race detector, it also checks concurrent calls.
+func TestFollowAndStatusShareTheCIB(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	for name, output := range map[string]string{"cibadmin": sampleCIB, "crm_node": "n1", "crm_ticket": ""} {
+		must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\necho '"+output+"'\n"), 0o700))
+	}
+	p, _, _ := newDriverAndResource(t, new(error))
+	p.Ticket = "T"
+	followErr := make(chan error, 1)
+	follow := func(ctx context.Context) {
+		_, err := p.Follow(ctx, driver.Holder{})
+		followErr <- err
+	}
+	go follow(t.Context())
+	before := must.Get(p.Status(t.Context()))(t)
+	must.NoError(t, <-followErr)
+
+	expired, cancel := context.WithCancel(t.Context())
+	cancel()
+	follow(expired)
+	must.Contain(t, fmt.Sprint(<-followErr), "cannot query Pacemaker")
+	must.Equal(t, must.Get(p.Status(expired))(t).IneligibleReason, before.IneligibleReason)
 }
