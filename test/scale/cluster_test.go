@@ -71,11 +71,11 @@ func (c *benchCluster) configureClusters(clusters int) {
 	c.t.Logf("apply of %d clusters: %.1f s", clusters, time.Since(began).Seconds())
 }
 
-// pollUntil waits until ok returns true, for at most a minute. A timeout is only logged, because it
-// is also a benchmark result.
-func (c *benchCluster) pollUntil(what string, ok func() bool) {
+// pollUntil waits until ok returns true. A timeout is only logged, because it is also a benchmark
+// result.
+func (c *benchCluster) pollUntil(what string, timeout time.Duration, ok func() bool) {
 	check := func(context.Context) error { return lab.ErrorUnless(ok(), "in vain") }
-	if err := lab.PollEvery(c.t.Context(), time.Minute, 100*time.Millisecond, what, check); err != nil {
+	if err := lab.PollEvery(c.t.Context(), timeout, 100*time.Millisecond, what, check); err != nil {
 		c.t.Log(err)
 	}
 }

@@ -150,6 +150,7 @@ func (f footprint) measureLarge(t *testing.T) {
 	samples := alternate(t, systemEtcd, 10_000, measureIdleClusters)
 	f.publish(t, "memory-10000", "MiB", samples["memory MiB"])
 	f.publish(t, "change-cpu-10000", "ms", samples["change-processor ms"])
+	f.publish(t, "change-background-cpu-10000", "ms", samples["change-background ms"])
 }
 
 func (f footprint) measureMassFailure(t *testing.T) {

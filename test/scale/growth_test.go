@@ -156,7 +156,7 @@ func runActiveClusters(
 	}
 	time.Sleep(rampUp)
 	_, settled := c.measureCPU(func() {
-		c.pollUntil("a leader in each cluster", func() bool {
+		c.pollUntil("a leader in each cluster", time.Minute, func() bool {
 			for pair := range slices.Chunk(members, 2) {
 				if pair[0].PrimarySince.Load()+pair[1].PrimarySince.Load() == 0 || pair[1].CompletedLoops.Load() == 0 {
 					return false
@@ -210,7 +210,8 @@ func (c *benchCluster) measureSiteFailure(members []*fakepatroni.Member, failSit
 	time.Sleep(ttl)
 	logOffset := 0
 	_, took := c.measureCPU(func() {
-		c.pollUntil("all decisions", func() bool {
+		// The baseline needs more than a minute on two CPU cores.
+		c.pollUntil("all decisions", 4*time.Minute, func() bool {
 			log, _ := os.ReadFile(c.Nodes[0].LogPath)
 			for _, m := range fenceDecisionPattern.FindAllSubmatch(log[logOffset:], -1) {
 				delete(undecided, string(m[1]))
@@ -225,8 +226,8 @@ func (c *benchCluster) measureSiteFailure(members []*fakepatroni.Member, failSit
 }
 
 // measureIdleClusters creates the keys and leases of the clusters, but runs no Patroni loops. It
-// then changes the primary of 100 clusters, and measures CPU time, memory and, for Quorate, the
-// delay until DNS returns the new primary.
+// then changes the primary of up to 1,000 clusters, and measures CPU time, memory and, for Quorate,
+// the delay until DNS returns the new primary.
 func measureIdleClusters(c *benchCluster, clusters int) measurements {
 	ctx := c.t.Context()
 	must.NoError(c.t, fakepatroni.ServeProbes(ctx, "", 8008))
@@ -268,9 +269,11 @@ func measureIdleClusters(c *benchCluster, clusters int) measurements {
 	}
 	must.NoError(c.t, fill.Wait())
 	time.Sleep(3 * time.Second)
-	const changes = 100
+	// A single garbage collection or snapshot would dominate the CPU time of fewer changes.
+	changes := min(clusters, 1000)
+	c.t.Logf("changing the primary of %d clusters", changes)
 	var dnsDelays []float64
-	cpuSeconds, _ := c.measureCPU(func() {
+	cpuSeconds, seconds := c.measureCPU(func() {
 		for i := range changes {
 			isFirstMemberPrimary := clientv3.Compare(clientv3.Value(key(i, "leader")), "=", "a")
 			releaseLeaderKey := clientv3.OpTxn([]clientv3.Cmp{isFirstMemberPrimary},
@@ -290,9 +293,12 @@ func measureIdleClusters(c *benchCluster, clusters int) measurements {
 		}
 	})
 	results := measurements{
-		"change-processor ms": 1000 * cpuSeconds / 3 / changes,
+		"change-processor ms": 1000 * cpuSeconds / 3 / float64(changes),
 		"memory MiB":          c.MaxMemoryMiB(c.t, "VmRSS"),
 	}
+	// This shows how much of the CPU time would also have been used without any change.
+	idleCPUSeconds, _ := c.measureCPU(func() { time.Sleep(time.Duration(seconds * float64(time.Second))) })
+	results["change-background ms"] = 1000 * idleCPUSeconds / 3 / float64(changes)
 	if c.isQuorate {
 		results["dns-p50 ms"] = lab.Percentile(dnsDelays, 50)
 		results["dns-p99 ms"] = lab.Percentile(dnsDelays, 99)
