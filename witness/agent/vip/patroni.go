@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/httpprobe"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
@@ -62,8 +63,11 @@ func newPatroniSource(config Config, witnesses leaseclient.Config, changed signa
 		return nil, err
 	}
 	s := &patroniSource{
-		config:    config,
-		patroni:   &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}, Timeout: queryTimeout},
+		config: config,
+		patroni: &http.Client{
+			Transport: httpprobe.Wrap(&http.Transport{TLSClientConfig: tlsConfig}),
+			Timeout:   queryTimeout,
+		},
 		changed:   changed,
 		state:     core.NewPatroni(selffence.Now(), config.Member),
 		watchErrs: make([]error, len(witnesses.Witnesses)),

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/quorate/quorate/internal/httpprobe"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/mariadb"
 	"github.com/quorate/quorate/witness/recovery/postgres"
@@ -104,21 +105,13 @@ func (p *addressProbe) queryPatroni(ctx context.Context, scheme, address string)
 	if err != nil {
 		return synthetic.Identity{}, err
 	}
-	transport := &http.Transport{
-		// The transport would otherwise let a dial or a handshake continue after the request has
-		// ended.
-		DialContext: func(_ context.Context, network, address string) (net.Conn, error) {
-			conn, err := p.DialHost(ctx, network, address)
-			if err == nil {
-				context.AfterFunc(ctx, func() { _ = conn.Close() })
-			}
-			return conn, err
-		},
+	transport := httpprobe.Wrap(&http.Transport{
+		DialContext:            p.DialHost,
 		DisableKeepAlives:      true,
 		MaxResponseHeaderBytes: maxPatroniResponse,
 		// Nothing secret is sent, and no failover decision depends on the response.
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
-	}
+	})
 	response, err := transport.RoundTrip(req)
 	if err != nil {
 		return synthetic.Identity{}, cmp.Or(ctx.Err(), err)

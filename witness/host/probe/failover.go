@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/httpprobe"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/tick"
 	"github.com/quorate/quorate/witness"
@@ -60,13 +61,13 @@ type memberWatch struct {
 func (f *FailoverProber) Run(ctx context.Context) error {
 	f.client = &http.Client{
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{
+		Transport: httpprobe.Wrap(&http.Transport{
 			DialContext:       f.Dial,
 			DisableKeepAlives: true,
 			// The witnesses do not know the CA of Patroni's REST API. They connect only to the
 			// configured addresses of the host and send nothing secret.
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
-		},
+		}),
 	}
 	var probes panics.Jobs
 	defer probes.Wait()

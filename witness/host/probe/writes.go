@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/httpprobe"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
@@ -50,11 +51,11 @@ func (w *WriteProber) Run(ctx context.Context) error {
 	w.client = &http.Client{
 		Timeout:       w.Timing.Timeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Transport: &http.Transport{
+		Transport: httpprobe.Wrap(&http.Transport{
 			DialContext: w.Dial, DisableKeepAlives: true,
 			// Nothing secret is sent, and no decision depends on the response.
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
-		},
+		}),
 	}
 	w.observations = make(chan cluster.WriteObservation, 1024)
 	var reports panics.Jobs

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -88,4 +89,42 @@ func TestWriteOutageStartAndEndAreMeasured(t *testing.T) {
 		patroni.Store("") // Patroni dies, and PostgreSQL keeps running.
 		expect("the host dies", false, func() { postgres.Store(false) })
 	})
+}
+
+func TestUnansweredPollsLeaveNoConnections(t *testing.T) {
+	for _, failure := range []string{"silent host", "frozen TLS server"} {
+		t.Run(failure, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var total, open atomic.Int64
+				dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+					total.Add(1)
+					open.Add(1)
+					if failure == "silent host" {
+						defer open.Add(-1)
+						select {
+						case <-ctx.Done():
+						case <-t.Context().Done():
+						}
+						return nil, context.DeadlineExceeded
+					}
+					client, server := net.Pipe()
+					t.Cleanup(func() { _ = server.Close() })
+					go func() {
+						defer open.Add(-1)
+						_, _ = io.Copy(io.Discard, server)
+					}()
+					return client, nil
+				}
+				s := memlog.New()
+				s.Must(t, singleMemberCommands("10.0.0.1", `{"api_url":"https://10.0.0.1:8008/patroni"}`)...)
+				s.Must(t, memlog.PutDemoKey("leader", "pg1", 0))
+				defer must.Run(t, (&WriteProber{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)()
+				time.Sleep(time.Minute)
+				synctest.Wait()
+				if total.Load() < 20 || open.Load() > 1 {
+					t.Errorf("%d of %d connections are still open", open.Load(), total.Load())
+				}
+			})
+		})
+	}
 }

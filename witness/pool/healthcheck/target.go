@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/httpprobe"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/pool"
@@ -102,7 +103,9 @@ func checkHTTP(ctx context.Context, dial dialer, addr string, c *pool.CheckSpec)
 func ProbeHTTP(dial dialer, tlsConfig *tls.Config, req *http.Request, want int, text string) (status int, err error) {
 	req.Header.Set("User-Agent", "quorate-check")
 	client := http.Client{
-		Transport:     &http.Transport{DialContext: dial, DisableKeepAlives: true, TLSClientConfig: tlsConfig},
+		Transport: httpprobe.Wrap(&http.Transport{
+			DialContext: dial, DisableKeepAlives: true, TLSClientConfig: tlsConfig,
+		}),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	res, err := client.Do(req)
