@@ -309,6 +309,8 @@ func (n *witnessNode) serveLeaseCall(update lease.MemberUpdate, reply func(api.L
 		lease.AddFailsafeKeys(&out, failsafeSecret)
 		reply(out, nil)
 	}
+	// Each simulated machine has one address, which its agent reports.
+	update.SetAddress(&n.state.Registry, update.Origin.Address, []string{update.Origin.Address})
 	// A call from the wrong machine is refused before it can renew the session.
 	c, notFound := update.FindCluster(&n.state.Registry)
 	if notFound != nil {

@@ -29,6 +29,9 @@ type MemberUpdate struct {
 
 	// SharedCredential reports that the caller's credential is valid for other members too.
 	SharedCredential bool `json:"shared_credential,omitempty"`
+	// LacksHostAddress reports that the caller connects without NAT, and that none of its network
+	// interfaces has an address of the member's host.
+	LacksHostAddress bool `json:"lacks_host_address,omitempty"`
 	// Uptime is [api.LeaseRequest.Uptime]. The witness that receives the request checks it, so it
 	// is not in the log.
 	Uptime int64 `json:"-"`

@@ -60,6 +60,8 @@ const ConflictRefreshInterval = time.Minute
 //   - A machine with several addresses may use any of them, such as a virtual IP. If no NAT is in
 //     between, the call counts as coming from the address under which the member is known.
 //   - Behind NAT, a machine that has the address of another member's host counts as that host.
+//
+// It also sets LacksHostAddress.
 func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []string) {
 	m.Origin.Address = source
 	c, err := m.FindCluster(s)
@@ -79,6 +81,8 @@ func (m *MemberUpdate) SetAddress(s *cluster.Registry, source string, local []st
 	other := slices.IndexFunc(local, func(address string) bool {
 		return c.Spec.MemberOn(s.HostsByAddress[address]) != nil
 	})
+	isCompleteList := len(local) < api.MaxAddresses
+	m.LacksHostAddress = own < 0 && isCompleteList && slices.Contains(local, source)
 	switch {
 	case own < 0 && other >= 0:
 		m.Origin.Address = local[other]
@@ -126,10 +130,26 @@ func (m *MemberUpdate) checkNewSession(s *cluster.Registry, c *cluster.Cluster) 
 	if err == nil {
 		err = s.CheckAddressUnchanged(c, m.Member, StateOf(c).Replica(m.Member).Origin.Address, m.Origin.Address)
 	}
+	if err == nil {
+		err = m.checkFirstSession(s, c)
+	}
 	if err != nil {
 		err.Code = entry.CodeForbidden // The caller may reach another witness from another address.
 	}
 	return err
+}
+
+// checkFirstSession refuses the first session of a member if the caller is evidently not the member's
+// host. A clone could otherwise become the primary, and fencing the host would not stop it.
+func (m *MemberUpdate) checkFirstSession(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
+	name := c.Spec.Member(m.Member).Host
+	isFirst := StateOf(c).Replica(m.Member).Origin.Address == ""
+	isOtherMachine := m.LacksHostAddress && !s.SourceOf(name, m.Origin.Address).IsConfigured()
+	if !isFirst || !isOtherMachine || !c.ProtectsLeaderKey() {
+		return nil
+	}
+	return entry.Refuse(api.RuleMemberAddress, message.New("identity.unknown-machine",
+		"address", m.Origin.Address, "member", m.Member, "cluster", c.Name, "host", name))
 }
 
 // isSameMachine reports whether a call comes from the host and the machine of its session.

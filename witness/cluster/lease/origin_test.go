@@ -317,3 +317,32 @@ func TestTheAddressesOfTheCallerRefineItsSource(t *testing.T) {
 		}
 	}
 }
+
+// The witnesses know no earlier address of a member that has never connected. If a clone could start
+// the first session, a power-off of the original would count as fencing the clone.
+func TestACloneCannotStartTheFirstSession(t *testing.T) {
+	for _, c := range []struct {
+		name, source, local string
+		isAccepted          bool
+	}{
+		{"a machine without any address of the host", unknown, unknown, false},
+		{"the host, from a virtual IP", unknown, unknown + " " + addressA, true},
+		{"a container behind NAT", gateway, unknown, true},
+		{"a container on the host", addressA, unknown, true},
+		{"a client that reports no addresses", unknown, "", true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			env := newTestEnv(t, leaseSpec("job", "ab"))
+			first := env.acquireFrom("job/a", originAt(c.source), ready)
+			first.SetAddress(&env.State().Registry, c.source, strings.Fields(c.local))
+			if !c.isAccepted {
+				env.ExpectRejectedAs(entry.CodeForbidden, api.RuleMemberAddress, first)
+				env.ExpectEvent("member-conflict", "stop the clone")
+				cfg := env.Config()
+				cfg.Hosts[0].NATAddresses = []string{c.source}
+				env.MustApply(witness.Configure{Config: cfg})
+			}
+			env.MustApply(first)
+		})
+	}
+}
