@@ -69,6 +69,7 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	if e.res.Err != nil {
 		return
 	}
+	w.forgetFailedMoves(next)
 	switch cmd := e.cmd.(type) {
 	case cluster.StartAction:
 		// A cancelable action has not sent a command to a device yet, and this entry allows it to.
@@ -94,6 +95,19 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 		}
 	case host.Observe:
 		w.noteSignOfLife(prev, cmd)
+	}
+}
+
+// forgetFailedMoves drops the planned move of a service whose primary has lost its lease before the
+// move. The switchover has then failed, even if a later failover promotes the same machine.
+func (w *world) forgetFailedMoves(state *witness.State) {
+	for _, s := range w.services {
+		if s.plannedExit == nil {
+			continue
+		}
+		if c := state.Cluster(s.name); c.PendingFence != nil && c.PrimaryHost != s.plannedExit.name {
+			s.plannedExit = nil
+		}
 	}
 }
 

@@ -74,6 +74,16 @@ func TestSimulateLeases(t *testing.T) {
 	})
 }
 
+// TestLeaseRegressions replays schedules that once failed. In the first three, a clone started the
+// first session of a member. In the last, the check mistook a failover for a planned move.
+func TestLeaseRegressions(t *testing.T) {
+	for _, seed := range []uint64{1000564, 2000445, 2001463, 3001121} {
+		if r := Run(seed, Options{Leases: true}); len(r.Violations) > 0 {
+			t.Errorf("seed %d: %v", seed, r.Violations)
+		}
+	}
+}
+
 // TestSimulateCorosync simulates the quorum device: its clients, the witnesses that own their
 // sessions, and the Raft leaders that monitor those witnesses.
 func TestSimulateCorosync(t *testing.T) {
