@@ -9,6 +9,9 @@ import "net/http"
 
 // Wrap returns a transport that stops connecting when a request fails. It then also closes the idle
 // connections of t. Concurrent requests are not affected.
+//
+// Limit each request with its context. With a wrapped transport, [http.Client.Timeout] needs
+// additional goroutines, and its error text varies.
 func Wrap(t *http.Transport) http.RoundTripper { return transport{t} }
 
 type transport struct{ *http.Transport }

@@ -64,7 +64,8 @@ type instanceRole struct {
 // newInstanceRole does not use [fencing.NewDialer], which refuses metadata addresses. That is safe
 // because no setting affects the address or the paths of these requests.
 func newInstanceRole() *instanceRole {
-	transport := &http.Transport{DialContext: new(net.Dialer).DialContext, DisableKeepAlives: true}
+	dialer := &net.Dialer{Timeout: metadataTimeout} // The transport keeps dialing after a request has ended.
+	transport := &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
 	return &instanceRole{http: &httpClient{transport: transport}}
 }
 

@@ -63,11 +63,8 @@ func newPatroniSource(config Config, witnesses leaseclient.Config, changed signa
 		return nil, err
 	}
 	s := &patroniSource{
-		config: config,
-		patroni: &http.Client{
-			Transport: httpprobe.Wrap(&http.Transport{TLSClientConfig: tlsConfig}),
-			Timeout:   queryTimeout,
-		},
+		config:    config,
+		patroni:   &http.Client{Transport: httpprobe.Wrap(&http.Transport{TLSClientConfig: tlsConfig})},
 		changed:   changed,
 		state:     core.NewPatroni(selffence.Now(), config.Member),
 		watchErrs: make([]error, len(witnesses.Witnesses)),
@@ -146,6 +143,8 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 
 // getFromPatroni decodes a response of the REST API into body, and returns its status code.
 func (s *patroniSource) getFromPatroni(ctx context.Context, path string, body any) (status int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
 	url := strings.TrimSuffix(s.config.Patroni.URL, "/") + path
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

@@ -49,7 +49,6 @@ type WriteProber struct {
 func (w *WriteProber) Run(ctx context.Context) error {
 	w.Timing = w.Timing.withDefaults()
 	w.client = &http.Client{
-		Timeout:       w.Timing.Timeout,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: httpprobe.Wrap(&http.Transport{
 			DialContext: w.Dial, DisableKeepAlives: true,
@@ -103,6 +102,8 @@ var errPatroniNoResponse = errors.New("no response from Patroni")
 // The test is the presence of the WAL position, which comes from a query that Patroni runs for each
 // response. The state is unreliable, because it is "restarting" even before PostgreSQL stops.
 func (w *WriteProber) queryPrimary(ctx context.Context, apiURL string) ([]standby, error) {
+	ctx, cancel := context.WithTimeout(ctx, w.Timing.Timeout)
+	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
 		return nil, err
