@@ -46,8 +46,10 @@ func (s *redisServer) planChanges(ctx context.Context, p *plan) error {
 	}
 	s.planUnit(p)
 	s.planDriver(p)
-	// The agent writes this file. Listing it makes a rollback restore or remove it.
-	p.touched = append(p.touched, filepath.Join(s.settings["dir"], valkey.CheckpointFile))
+	// The agent writes these files. Listing them makes a rollback restore or remove them.
+	for _, name := range []string{valkey.CheckpointFile, valkey.StartRecordFile} {
+		p.touched = append(p.touched, filepath.Join(s.settings["dir"], name))
+	}
 	s.checkOtherReplicas(p)
 	return s.previewDriverChecks(ctx, p)
 }

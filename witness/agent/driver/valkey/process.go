@@ -93,6 +93,7 @@ func (s *server) Start(ctx context.Context) error {
 		s.recordObservation(st)
 		return s.control.execAll(ctx, st.runID(), setReadOnly)
 	}
+	s.writeStartRecord(st)
 	if st.isLoading() && lastLoadFailure(readLogTail(st)) != "" {
 		return s.waitForRepeatedLoad(ctx, st)
 	}

@@ -180,12 +180,7 @@ func (s *server) completeReport(ctx context.Context, st serverState, findings *r
 	s.checkAddress(ctx, st, findings)
 	s.checkSettings(st, findings)
 	s.checkSentinels(ctx, st, findings)
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	// Only a process that the agent has started, and that came up as a replica, is known to start
-	// read-only.
-	findings.StartsReadOnly = s.replicaRunID == st.runID()
+	findings.StartsReadOnly = s.startsReadOnly(st)
 }
 
 // describeReplica adds the state of replication to findings: the source or the reason why the link
