@@ -3,8 +3,11 @@
 package valkey
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
@@ -30,4 +33,26 @@ func TestRestartedAgentKnowsHowTheServerStarts(t *testing.T) {
 	must.NoError(t, n.Stop(t.Context()))
 	must.NoError(t, exec.CommandContext(t.Context(), original[0], original[1:]...).Run())
 	expect(false, "an operator has started the server")
+}
+
+// A backup job that runs as the server's user must be able to read the whole data directory.
+func TestStartRecordBelongsToTheOwnerOfTheDataDirectory(t *testing.T) {
+	const nobody = 65534
+	n, _ := startTwoNodes(t, "", valkey.Config{})
+	must.NoError(t, n.Stop(t.Context()))
+	must.NoError(t, os.Chown(n.dir, nobody, nobody))
+	must.NoError(t, n.Start(t.Context()))
+
+	var record syscall.Stat_t
+	must.NoError(t, syscall.Stat(filepath.Join(n.dir, valkey.StartRecordFile), &record))
+	must.Equal(t, record.Uid, nobody, "the owner of the record")
+}
+
+// A disk often fails shortly before its host is fenced.
+func TestStartRecordIsNeededOnlyOnce(t *testing.T) {
+	n, _ := startTwoNodes(t, "", valkey.Config{})
+	n.restartAgent()
+	n.waitForStatus(isEligible)
+	must.NoError(t, os.Remove(filepath.Join(n.dir, valkey.StartRecordFile)))
+	must.Equal(t, n.waitForStatus(isEligible).StartsReadOnly, true, "StartsReadOnly without the record")
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"os"
+	"syscall"
 
 	"github.com/quorate/quorate/internal/atomicfile"
 )
@@ -22,9 +23,15 @@ func (s *server) startRecord(st serverState) string {
 // writeStartRecord ignores errors, because the server must also start with a full disk. Without the
 // record, an operator may later have to power the host on.
 func (s *server) writeStartRecord(st serverState) {
-	if st.settings["dir"] != "" {
-		_ = atomicfile.Write(st.resolvePath(StartRecordFile), []byte(s.startRecord(st)), 0o600)
+	var dataDir syscall.Stat_t
+	if syscall.Stat(st.settings["dir"], &dataDir) != nil {
+		return
 	}
+	_ = atomicfile.WriteWith(st.resolvePath(StartRecordFile), []byte(s.startRecord(st)), 0o600, func(f *os.File) error {
+		// A backup job may run as the server's user. An agent without root keeps the file as its own.
+		_ = f.Chown(int(dataDir.Uid), int(dataDir.Gid))
+		return nil
+	})
 }
 
 // startsReadOnly reports whether this agent or an earlier one has started the process with the
@@ -37,5 +44,11 @@ func (s *server) startsReadOnly(st serverState) bool {
 		return isKnown
 	}
 	text, err := os.ReadFile(st.resolvePath(StartRecordFile))
-	return err == nil && string(text) == s.startRecord(st)
+	if err != nil || string(text) != s.startRecord(st) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.replicaRunID = st.runID() // A later failure of the disk must not change the result.
+	return true
 }
