@@ -115,6 +115,8 @@ type RequestCmd struct {
 	// entry.Log.Elapsed. The request's timeout runs from then. With 0, the request gets no
 	// deadline.
 	ArrivedAt entry.Time `json:"arrived,omitempty"`
+	// SeenOnArrival is the result of [Registry.PreconditionsOnArrival] at that witness.
+	SeenOnArrival []Precondition `json:"seen,omitempty"`
 }
 
 // CommandName returns the name of the command in the Raft log.
@@ -161,7 +163,7 @@ func (tx Tx) applyRequest(cmd RequestCmd) {
 		}
 	}
 	tx.resetManagedFields(&request)
-	request.Preconditions = tx.State.currentPreconditions(&request)
+	request.Preconditions = tx.State.initialPreconditions(&request, cmd.SeenOnArrival)
 	var transitTime time.Duration
 	if cmd.ArrivedAt > 0 {
 		transitTime = max(tx.State.Elapsed().Sub(cmd.ArrivedAt), 0)

@@ -59,6 +59,41 @@ func (s *Registry) currentPreconditions(request *Request) (all []Precondition) {
 	return all
 }
 
+// PreconditionsOnArrival returns the preconditions that a witness attaches to a request when it
+// receives it. A request can take seconds to reach the Raft log, and its target may be promoted in
+// that time. The result is nil unless the request is allowed to power off a primary.
+func (s *Registry) PreconditionsOnArrival(request *Request) []Precondition {
+	powersOff := request.Kind == RequestFenceOff || request.Kind == RequestReboot
+	if !powersOff || !request.Overrides("fence.primary") {
+		return nil
+	}
+	return s.currentPreconditions(request)
+}
+
+// initialPreconditions returns the preconditions of a new request. If the target was promoted after
+// the request's arrival, the earlier precondition applies, which makes the request stale. Other
+// differences are ignored, because the receiving witness may only have been behind the Raft leader.
+func (s *Registry) initialPreconditions(request *Request, seenOnArrival []Precondition) []Precondition {
+	seen := preconditionsByCluster(seenOnArrival)
+	all := s.currentPreconditions(request)
+	for i, now := range all {
+		was, known := seen[now.Cluster]
+		wasPromoted := known && now.Role == RolePrimary && now.Epoch > was.Epoch
+		if wasPromoted && s.Cluster(now.Cluster).Traits().SinglePrimary {
+			all[i] = was
+		}
+	}
+	return all
+}
+
+func preconditionsByCluster(all []Precondition) map[string]Precondition {
+	byCluster := make(map[string]Precondition, len(all))
+	for _, p := range all {
+		byCluster[p.Cluster] = p
+	}
+	return byCluster
+}
+
 // recheckRequest returns a refusal if a request that has not started must not start any more,
 // because a permission, its target or its requester's vote has changed.
 func (s *Registry) recheckRequest(request *Request) *entry.Error {
@@ -111,10 +146,7 @@ func (s *Registry) changeSince(request *Request) message.Message {
 	if restsOnVote || (request.Kind == RequestFenceOff && s.Host(request.Host).Fenced) {
 		return message.None
 	}
-	before := make(map[string]Precondition, len(request.Preconditions))
-	for _, p := range request.Preconditions {
-		before[p.Cluster] = p
-	}
+	before := preconditionsByCluster(request.Preconditions)
 	for c := range s.AffectedClusters(request.Cluster, request.Host) {
 		was, known := before[c.Name]
 		if !known {

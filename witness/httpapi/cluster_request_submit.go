@@ -84,7 +84,7 @@ func (a *API) submitRequest(
 	// A key from the header is private to the caller's principal. A key in the body applies to the
 	// whole cluster.
 	req.KeyPerPrincipal = in.IdempotencyKey != ""
-	cmd := cluster.RequestCmd{Request: req}
+	cmd := cluster.RequestCmd{Request: req, SeenOnArrival: s.PreconditionsOnArrival(&req)}
 	// The timeout of the request runs from its arrival. The value is at least 1, because 0 would
 	// mean no deadline.
 	cmd.ArrivedAt = max(a.backend.ElapsedAt(c.arrived), 1)

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -471,4 +472,29 @@ func TestConfirmationIsVoidAfterASignOfLife(t *testing.T) {
 	w.mem.Advance(time.Minute)
 	_, answer = w.postAs("second", "/v1/requests/{last}/approve", reason)
 	must.Contain(t, answer, cluster.RuleStale, "db3 was found running")
+}
+
+// lateArrivalBackend keeps a request from expiring in the 10 s that promoteMember takes.
+type lateArrivalBackend struct{ *racingBackend }
+
+func (b lateArrivalBackend) ElapsedAt(at time.Time) entry.Time {
+	return b.racingBackend.ElapsedAt(at).Add(9 * time.Second)
+}
+
+// The override allows a power-off of the primary that the author saw. It does not cover a promotion
+// that reaches the Raft log just before the request.
+func TestPromotionOvertakesAPowerOffRequest(t *testing.T) {
+	for _, op := range []string{"off", "reboot"} {
+		for promoted, mayStart := range map[string]bool{"db2": true, "db3": false} {
+			w := newSharedAPI().newWorld(t, nil)
+			racing := &racingBackend{Backend: w.mem, beforePropose: func() { w.promoteMember(promoted) }}
+			w.rebuildAPI(httpapi.Options{
+				Backend:       lateArrivalBackend{racing},
+				Authenticator: tokenAuthenticator{&fakeAuthenticator{}},
+			})
+			body := `{"op":"` + op + `","host":"db3","override":["fence.primary"],"reason":"r"}`
+			w.expectStatus(http.StatusAccepted, "POST", "/v1/fences", body, "Who", "admin")
+			must.Equal(t, w.runUntilEffect(), mayStart, op+" after the promotion of "+promoted)
+		}
+	}
 }

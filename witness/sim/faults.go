@@ -269,7 +269,7 @@ func (w *world) proposeRequest(r cluster.Request) {
 		r.By = "anna"
 		r.Reason = "simulated"
 		w.tracef("anna requests %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
-		cmd := cluster.RequestCmd{Request: r}
+		cmd := cluster.RequestCmd{Request: r, SeenOnArrival: raftLeader.state.PreconditionsOnArrival(&r)}
 		// The request's timeout runs from its arrival, on the clock that includes the time without
 		// a Raft leader.
 		cmd.ArrivedAt = raftLeader.buildView().Now.Add(raftLeader.state.Leaderless)

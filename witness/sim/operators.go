@@ -133,6 +133,7 @@ func (w *world) submitRequest(o *operator, r cluster.Request) {
 	// The request's timeout runs from its arrival, on the clock that includes the time without a
 	// Raft leader.
 	cmd := cluster.RequestCmd{Request: r, ArrivedAt: raftLeader.clusterTime().Add(raftLeader.state.Leaderless)}
+	cmd.SeenOnArrival = raftLeader.state.PreconditionsOnArrival(&r)
 	raftLeader.proposeThen(cmd, func(res witness.Result) { w.intents[res.ID] = in })
 }
 

@@ -75,9 +75,10 @@ func TestSimulateLeases(t *testing.T) {
 }
 
 // TestLeaseRegressions replays schedules that once failed. In the first three, a clone started the
-// first session of a member. In the last, the check mistook a failover for a planned move.
+// first session of a member. In the fourth, the check mistook a failover for a planned move. In the
+// fifth, a host was promoted while a request to power it off was on its way to the Raft log.
 func TestLeaseRegressions(t *testing.T) {
-	for _, seed := range []uint64{1000564, 2000445, 2001463, 3001121} {
+	for _, seed := range []uint64{1000564, 2000445, 2001463, 3001121, 2001040} {
 		if r := Run(seed, Options{Leases: true}); len(r.Violations) > 0 {
 			t.Errorf("seed %d: %v", seed, r.Violations)
 		}
