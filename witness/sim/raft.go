@@ -158,7 +158,8 @@ func (n *witnessNode) runElection() bool {
 	n.pending = map[*logEntry]func(witness.Result){}
 	n.w.report.Elections++
 	n.w.tracef("%s leads term %d", n.name, n.term)
-	n.appendEntry(entry.Noop{}, entry.Stamp{}, func(witness.Result) { n.becomeReady() })
+	stamp := entry.Stamp{Wall: n.w.wallClock().UnixMilli()} // Change freezes depend on the wall clock.
+	n.appendEntry(entry.Noop{}, stamp, func(witness.Result) { n.becomeReady() })
 	return true
 }
 
