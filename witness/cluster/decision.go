@@ -290,7 +290,7 @@ func (tx Tx) applyActionResult(result ActionResult) {
 	if act.Kind == ActionFenceOff {
 		// This comes after the checks, because what an attempt reveals about a device must not
 		// count for that same attempt.
-		tx.RecordFenceAttempt(act.Host, result.Executor, result.Paths)
+		tx.RecordFenceAttempt(act.Host, result.Executor, tx.State.observationsToRecord(act, result.Paths))
 		tx.RefuteIfDeviceWrong(act.Host)
 	}
 	tx.closeAction(act, result, reason)

@@ -136,6 +136,35 @@ func (s *Registry) describeUntestedPowerOff(host string, result *ActionResult) m
 	return message.New("fencing.device-untested", "host", host, "risk", s.describePrimaryRisk(host))
 }
 
+// observationsToRecord returns the observations of a power-off, without those that would mark a
+// device as tested although the host had already failed. A watchdog resets such a host at about the
+// time of the power-off, so a device that controls another machine could pass the test.
+func (s *Registry) observationsToRecord(action *Action, observed []host.Observation) []host.Observation {
+	if !s.targetsFailedHost(action) {
+		return observed
+	}
+	observed = slices.Clone(observed)
+	for i := range observed {
+		observed[i].FollowsHost = false // The device has still reported On while the host was alive.
+	}
+	return observed
+}
+
+// targetsFailedHost reports whether a power-off is a response to a failure. That applies if it is
+// automatic, if a cluster member has requested it, or if its target is a failed primary.
+func (s *Registry) targetsFailedHost(action *Action) bool {
+	request := s.Request(action.Request)
+	if request == nil || request.Requester != "" {
+		return true
+	}
+	// The primary may have failed while the request waited for approval. A lease that expires after
+	// the decision is an effect of the power-off.
+	if c := s.clusterAwaitingFence(action.Host); c != nil && c.PendingFence.Index < action.Index {
+		return true
+	}
+	return slices.ContainsFunc(request.Preconditions, func(p Precondition) bool { return p.Role == RoleFailedPrimary })
+}
+
 // describePrimaryRisk returns a phrase for what an unreachable host may still be doing: acting as a
 // primary, or using the vote of the quorum device.
 func (s *Registry) describePrimaryRisk(host string) message.Message {
@@ -167,7 +196,11 @@ func fenceTestCommand(c *Cluster, host string) string {
 	if c != nil && c.Traits().SinglePrimary {
 		return "witnessctl cluster test-fencing " + c.Name
 	}
-	return "witnessctl fence reboot " + host + " --reason 'test the fence device'"
+	command := "witnessctl fence reboot " + host + " --reason 'test the fence device'"
+	if c != nil { // Every healthy corosync node has the vote, and so counts as a primary.
+		command += " --override fence.primary"
+	}
+	return command
 }
 
 // UntestedHosts returns the hosts of a cluster that have untested fence devices, the effect of that
@@ -222,7 +255,6 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 		step.Text = "in a maintenance window, move the resources off " + next.Host +
 			". Then power-cycle the host to test its fence device. The override is needed even for a node " +
 			"without resources:"
-		step.Command += " --override fence.primary"
 	}
 	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within
 	// the fence window.

@@ -74,13 +74,24 @@ func TestSimulateLeases(t *testing.T) {
 	})
 }
 
-// TestLeaseRegressions replays schedules that once failed. In the first three, a clone started the
-// first session of a member. In the fourth, the check mistook a failover for a planned move. In the
-// fifth, a host was promoted while a request to power it off was on its way to the Raft log.
-func TestLeaseRegressions(t *testing.T) {
-	for _, seed := range []uint64{1000564, 2000445, 2001463, 3001121, 2001040} {
-		if r := Run(seed, Options{Leases: true}); len(r.Violations) > 0 {
-			t.Errorf("seed %d: %v", seed, r.Violations)
+// TestRegressions replays schedules that once failed.
+func TestRegressions(t *testing.T) {
+	leases := Options{Leases: true}
+	for _, c := range []struct {
+		cause   string
+		options Options
+		seeds   []uint64
+	}{
+		{"a clone started the first session of a member", leases, []uint64{1000564, 2000445, 2001463}},
+		{"the check mistook a failover for a planned move", leases, []uint64{3001121}},
+		{"a promotion overtook a power-off request", leases, []uint64{2001040}},
+		{"the first entry of a simulated leader had no wall clock time", leases, []uint64{13000447}},
+		{"a watchdog reset counted as the test of a device", Options{MisconfigureDevice: true}, []uint64{12000263}},
+	} {
+		for _, seed := range c.seeds {
+			if r := Run(seed, c.options); len(r.Violations) > 0 {
+				t.Errorf("seed %d (%s): %v", seed, c.cause, r.Violations)
+			}
 		}
 	}
 }

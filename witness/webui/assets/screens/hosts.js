@@ -84,5 +84,5 @@ export function Devices({ params }) {
           'Fencing level': d => `${d.level}`,
           'Reachable from': d => d.readyAt.join(', ') || 'no witness',
         }} />
-        <p class="muted">A device counts as tested after the witnesses have seen it power off its host.</p>`}<//>`}<//>`
+        <p class="muted">A device counts as tested after it has powered off its host in a planned test.</p>`}<//>`}<//>`
 }
