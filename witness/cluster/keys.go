@@ -240,7 +240,7 @@ func (tx Tx) checkLeaderKeyChange(c *Cluster, change *keyChange, ev *kv.Event) *
 	switch {
 	case value != c.Primary:
 		return entry.Refuse("leader-key.taken", message.New("promotion.key-taken",
-			"primary", c.Primary, "cluster", c.Name, "epoch", c.Epoch, "member", value))
+			"primary", c.Primary, "cluster", c.Name, "epoch", c.Epoch, "member", textutil.TruncateName(value)))
 		// The command may have reached the device. A primary that returned now would be powered off
 		// while it accepts writes.
 	case c.PendingFence != nil && c.PendingFence.Action != "":
@@ -261,7 +261,7 @@ func (s *Registry) CheckPromotion(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
 		return entry.Refuse("promotion.unknown-member",
-			message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
+			message.New("promotion.unknown-member", "member", textutil.TruncateName(member), "cluster", c.Name))
 	}
 	if s.Host(spec.Host).IsBlocklisted() {
 		return entry.Refuse("promotion.fenced",

@@ -84,7 +84,7 @@ func (h *HostileTenant) CheckHarm(prev, next *witness.State, cmd entry.Command) 
 	for _, ev := range next.Events(prev.LastEventSeq() + 1) {
 		h.events++
 		if len(ev.Text()) > 2100 {
-			return fmt.Errorf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text()))
+			return fmt.Errorf("%s has caused a %s event of %d bytes", h.Cluster, ev.Kind, len(ev.Text()))
 		}
 	}
 	if _, ok := cmd.(cluster.Txn); ok && next.DNSIndex != prev.DNSIndex && len(next.Config.Zones) > 0 {
