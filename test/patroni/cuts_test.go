@@ -84,3 +84,32 @@ func TestPrimaryIsolatedFromWitnesses(t *testing.T) {
 	t.Logf("%d partitions from seed %d: %d hosts were powered off, and each time another member accepted writes",
 		*cuts, *seed, powerOffs)
 }
+
+// TestEtcdPortBlockedForAllMembers applies a wrong firewall rule to one host after the other. The
+// hosts still answer probes, but no replica could acquire the leader key. Fencing the primary would
+// therefore only cause an outage.
+func TestEtcdPortBlockedForAllMembers(t *testing.T) {
+	t.Parallel()
+	s := newWitnessStack(t, stackOptions{fastFailover: "on", failsafe: true})
+	primary := s.currentLeader(t)
+	rule := fmt.Sprintf("add table inet wrong; add chain inet wrong out { type filter hook output priority 0; }; "+
+		"add rule inet wrong out tcp dport %d reject with tcp reset", lab.EtcdPort)
+
+	start := time.Now()
+	primary.Host.Run(t, "nft", rule)
+	lab.Sleep(t, loopSeconds*time.Second) // The primary's lease must be the first to expire.
+	for _, m := range s.cluster.Members {
+		m.Host.Run(t, "nft", rule)
+	}
+	lab.Sleep(t, 1.5*ttlSeconds*time.Second)
+	s.assertNotPoweredOff(t, start, nil)
+	if t.Failed() {
+		return
+	}
+
+	for _, m := range s.cluster.Members {
+		m.Host.Run(t, "nft", "delete table inet wrong")
+	}
+	s.waitProtected(t)
+	s.assertNotPoweredOff(t, start, nil)
+}

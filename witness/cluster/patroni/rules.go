@@ -79,21 +79,30 @@ func checkCandidateExists(s *cluster.Registry, c *cluster.Cluster) (bool, health
 // hosts fails. Every host then appears to be down and every lease expires, but no replica could
 // take over, and with Patroni's failsafe_mode the primary may still be serving clients.
 func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bool) (bool, health.Finding) {
-	var reachable []string
+	var reachable, overdue []string
 	race := newLeaderRace(view.State, c)
 	for i := range c.Members {
 		m := &c.Members[i]
 		if m.Name == c.Primary || race.checkCandidate(m) != nil {
 			continue
 		}
-		if isCandidateConnected(view, m.Host, leaseDead) {
+		switch {
+		case !isCandidateConnected(view, m.Host, leaseDead):
+		case leaseDead && mayShareConnectionLoss(view, c, m):
+			overdue = append(overdue, m.Name)
+		default:
 			reachable = append(reachable, m.Name)
 		}
 	}
 	ok := len(reachable) > 0
 	text := "the witnesses can reach " + strings.Join(reachable, " and ") + ", so the witnesses are not cut off from " +
 		"the cluster"
-	if !ok {
+	switch {
+	case ok:
+	case len(overdue) > 0:
+		text = fmt.Sprintf("the lease renewal of %s is also overdue. The members may be unable to use "+
+			"the etcd port of the witnesses, and the primary may be healthy", strings.Join(overdue, " and "))
+	default:
 		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. "+
 			"The fault may therefore be in the witnesses' network, and the primary may be healthy",
 			c.Name)
@@ -118,6 +127,23 @@ func isCandidateConnected(view cluster.View, hostName string, leaseDead bool) bo
 	// While the primary's lease is valid, the replica must have been reachable for a while. When a
 	// network recovers, the hosts come back one by one, and the primary may be the last.
 	return !unreachable && !view.State.WasRecentlyUnreachable(view.Now, hostName)
+}
+
+// mayShareConnectionLoss reports whether a replica may have lost contact with the witnesses for the
+// same reason as the primary. Probes cannot rule that out. They still succeed if a firewall blocks
+// only the etcd port, and an overloaded witness reports them late. Lease checkpoints are not late,
+// because the loop that expires leases also writes them.
+func mayShareConnectionLoss(view cluster.View, c *cluster.Cluster, replica *cluster.Member) bool {
+	remaining, hasCheckpoint := view.State.RemainingTTL(replica.Lease)
+	sinceRenewal := leaseTTL(view.State, replica.Lease) - remaining
+	if !hasCheckpoint || sinceRenewal < cluster.RenewalTimeout(c.Settings) {
+		return false
+	}
+	// After a site failure, a replica is late while it switches to another witness. That must not
+	// delay the failover if the probes show that only the primary has failed.
+	primaryDown, _, _ := host.CheckUnreachable(view.Hosts(), c.PrimaryHost, c.PrimarySince)
+	replicaDown, _, _ := host.CheckUnreachable(view.Hosts(), replica.Host, 0)
+	return !primaryDown || replicaDown
 }
 
 // rulePromotable is the rule name in the findings of checkCandidatePromotable.
