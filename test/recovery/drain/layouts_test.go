@@ -9,7 +9,9 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
@@ -69,6 +71,7 @@ func TestProxyLayouts(t *testing.T) {
 	r := newTestEnv(t)
 	first, second := r.cluster.Members[0], r.cluster.Members[1]
 	r.cluster.Exec(t, "CREATE ROLE quorate LOGIN PASSWORD 'hush'")
+	r.checkSlowLogins(t, first)
 	balancer := r.openHAProxy(t, 9999, "slow, name")
 	for i := range 3 {
 		r.startPooler(t, r.app, fmt.Sprint("shared", i), sharedPort, behindHAProxy, "so_reuseport = 1\n")
@@ -235,4 +238,19 @@ func (r *testEnv) checkIgnoredCommandsFail(t *testing.T, primary, replica *patro
 	expectStep(t, r.openHAProxy(t, 9999, "slow"), r.stepInput(actionBegin, primary), true, "no new sessions")
 	expectStep(t, balancer("set server slow/one state ready"), shortStep(actionEnd, primary), false, "still draining")
 	expectStep(t, r.openHAProxy(t, 9999, "slow"), r.stepInput(actionEnd, primary), true, "sends clients to")
+}
+
+// checkSlowLogins checks a pooler that handles one login at a time, and needs 300 ms for each. A
+// PgBouncer process on a busy host does that, because it verifies passwords in its only thread.
+func (r *testEnv) checkSlowLogins(t *testing.T, primary *patroni.Member) {
+	var thread sync.Mutex
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		thread.Lock()
+		defer thread.Unlock()
+		time.Sleep(300 * time.Millisecond)
+		return r.Client.DialContext(ctx, network, address)
+	}
+	settings := map[string]string{"address": r.appAddress(poolPort), "password": "hush", "database": "behind"}
+	driver := must.Get(pgbouncer.Open(dial, settings))(t)
+	expectStep(t, driver, r.stepInput(actionCheck, primary), true, "is ready to pause clients")
 }

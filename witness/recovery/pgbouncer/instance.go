@@ -18,6 +18,9 @@ const (
 	discoveryValidity = time.Minute
 	// maxBatch limits the number of logins that run in parallel.
 	maxBatch = 16
+	// maxBatchPerProcess is a lower limit for few processes. A process verifies passwords in its only
+	// thread, so parallel logins delay each other and the application's queries.
+	maxBatchPerProcess = 5
 	// maxLogins limits the number of logins in one discovery.
 	maxLogins = 2000
 )
@@ -113,11 +116,12 @@ func (in *instance) discoverProcesses(ctx context.Context, maxAge time.Duration,
 	confirmations := 0
 	for logins := 0; !isComplete || slices.ContainsFunc(in.processes, lacksSpares); {
 		known := len(in.processes)
+		limit := min(known*maxBatchPerProcess, maxBatch)
 		size := 1 // The first login shows whether the account is valid.
 		if isComplete {
-			size = min(known*known*spares, maxBatch)
+			size = min(known*known*spares, limit)
 		} else if known > 0 {
-			size = min(loginsToConfirm(known)-confirmations, maxBatch)
+			size = min(loginsToConfirm(known)-confirmations, limit)
 		}
 		logins += size
 		if logins > maxLogins {
