@@ -97,7 +97,7 @@ func TestEtcdPortBlockedForAllMembers(t *testing.T) {
 
 	start := time.Now()
 	primary.Host.Run(t, "nft", rule)
-	lab.Sleep(t, loopSeconds*time.Second) // The primary's lease must be the first to expire.
+	lab.Sleep(t, (loopSeconds-1)*time.Second) // The primary's lease should be the first to expire.
 	for _, m := range s.cluster.Members {
 		m.Host.Run(t, "nft", rule)
 	}

@@ -254,11 +254,15 @@ type Settings struct {
 // of failure. Patroni renews once per loop_wait (10 s by default), plus the time that its loop
 // takes.
 func RenewalTimeout(settings Settings) time.Duration {
-	loop := min(settings.RenewInterval, 3600)
-	if loop <= 0 {
-		loop = 10
+	return settings.RenewalPeriod()*12/10 + 1500*time.Millisecond
+}
+
+// RenewalPeriod returns RenewInterval as a duration of at most one hour. The default is 10 s.
+func (s Settings) RenewalPeriod() time.Duration {
+	if s.RenewInterval <= 0 {
+		return 10 * time.Second
 	}
-	return time.Duration(loop)*time.Second*12/10 + 1500*time.Millisecond
+	return time.Duration(min(s.RenewInterval, 3600)) * time.Second
 }
 
 // RuleSettle delays fencing after a blocked failover, so that the primary can return first.

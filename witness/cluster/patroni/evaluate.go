@@ -355,7 +355,7 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		blockFailover(eval)
 		return
 	}
-	if waitsForReconnect(eval) {
+	if waitsForReconnect(eval) || waitsForReplicaRenewal(eval) {
 		return
 	}
 	if !eval.RequireQuietly(host.CheckNotRejected(eval.View.Hosts(), pending.Host)) {

@@ -88,7 +88,7 @@ func healthWithDeadLease(view cluster.View, c *cluster.Cluster) health.Health {
 			cluster.FormatUnconfirmed(c, pending.Attempts), pending.LastError)
 	case cluster.EvidenceRule(host.EvidenceSyncReplication), cluster.EvidenceRule(host.EvidenceSelfFenced),
 		cluster.EvidenceRule(host.EvidenceAssumed),
-		"fence.confirmed", cluster.RuleSettle, cluster.RuleReturned:
+		"fence.confirmed", cluster.RuleSettle, cluster.RuleReturned, ruleReplicaRenewal:
 		return health.New(c.Name, health.CauseFencing, "", "%s", reason)
 	case "fence.device":
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "", "%s", reason)

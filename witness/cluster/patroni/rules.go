@@ -88,7 +88,7 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 		}
 		switch {
 		case !isCandidateConnected(view, m.Host, leaseDead):
-		case leaseDead && mayShareConnectionLoss(view, c, m):
+		case leaseDead && suspectSilence(view, c, m) > replicaRenewalTimeout(c):
 			overdue = append(overdue, m.Name)
 		default:
 			reachable = append(reachable, m.Name)
@@ -127,23 +127,6 @@ func isCandidateConnected(view cluster.View, hostName string, leaseDead bool) bo
 	// While the primary's lease is valid, the replica must have been reachable for a while. When a
 	// network recovers, the hosts come back one by one, and the primary may be the last.
 	return !unreachable && !view.State.WasRecentlyUnreachable(view.Now, hostName)
-}
-
-// mayShareConnectionLoss reports whether a replica may have lost contact with the witnesses for the
-// same reason as the primary. Probes cannot rule that out. They still succeed if a firewall blocks
-// only the etcd port, and an overloaded witness reports them late. Lease checkpoints are not late,
-// because the loop that expires leases also writes them.
-func mayShareConnectionLoss(view cluster.View, c *cluster.Cluster, replica *cluster.Member) bool {
-	remaining, hasCheckpoint := view.State.RemainingTTL(replica.Lease)
-	sinceRenewal := leaseTTL(view.State, replica.Lease) - remaining
-	if !hasCheckpoint || sinceRenewal < cluster.RenewalTimeout(c.Settings) {
-		return false
-	}
-	// After a site failure, a replica is late while it switches to another witness. That must not
-	// delay the failover if the probes show that only the primary has failed.
-	primaryDown, _, _ := host.CheckUnreachable(view.Hosts(), c.PrimaryHost, c.PrimarySince)
-	replicaDown, _, _ := host.CheckUnreachable(view.Hosts(), replica.Host, 0)
-	return !primaryDown || replicaDown
 }
 
 // rulePromotable is the rule name in the findings of checkCandidatePromotable.

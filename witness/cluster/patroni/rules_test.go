@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/cluster"
 )
 
@@ -25,7 +27,7 @@ func unreachable(host string) string {
 
 // Overloaded witnesses can expire a lease before they have reported a single failed probe.
 func TestReplicasThatDoNotRenew(t *testing.T) {
-	const overdue = 20 * time.Second
+	const overdue = 26 * time.Second
 	tests := []struct {
 		name     string
 		signals  string
@@ -62,5 +64,18 @@ func TestReplicasThatDoNotRenew(t *testing.T) {
 			sc.Run("wait 14s")
 			decide("failover.fence")
 		})
+	}
+}
+
+// A healthy replica can skip one renewal. That must neither raise an alert nor add the settle time.
+func TestFailoverContinuesAtTheNextRenewal(t *testing.T) {
+	for loopWait, silence := range map[string]time.Duration{"10": 15 * time.Second, "15": 11250 * time.Millisecond} {
+		sc := scenario.Play(t, threeMemberScenario)
+		sc.MustApply(memlog.PutTxn("/service/pg/config", `{"ttl":30,"loop_wait":`+loopWait+"}", 0))
+		setSilence(sc, 2, silence)
+		setSilence(sc, 3, silence)
+		must.Contain(t, sc.Run("expire 1\ndecide"), "decides nothing")
+		setSilence(sc, 3, 0)
+		must.Contain(t, sc.Run("decide"), "decides [failover.fence]")
 	}
 }

@@ -11,9 +11,9 @@ import (
 // A new leader gives the lease that time instead of the full TTL, so that frequent leader changes
 // cannot postpone the expiry forever.
 //
-// Clients renew after at most a third of the TTL. The first checkpoint comes later, at 3/8 of the
-// TTL, so nothing is written while all clients renew. Further checkpoints follow every 1/8 of the
-// TTL. All checkpoints that are due share one log entry.
+// Most clients renew after at most a third of the TTL. The first checkpoint comes later, at 3/8 of
+// the TTL, so nothing is written for them. Patroni replicas often renew later than that. Further
+// checkpoints follow every 1/8 of the TTL. All checkpoints that are due share one log entry.
 const (
 	// firstCheckpointEighths is the time from a renewal to the first checkpoint, in eighths of the
 	// TTL.
