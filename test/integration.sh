@@ -212,6 +212,7 @@ list_parts() {
 uses_default_peers() { [ -z "${PEERS:-}${QUORATE_PEERS:-}" ]; }
 
 if [ "$suite" = sample ]; then
+	export QUORATE_SAMPLE=1
 	listed=$(grep -v '^#' test/sample.txt)
 	unlisted() { echo "$1" | grep -vxF "$(echo "$listed" | awk '{print $2}')"; }
 	list=$(

@@ -47,6 +47,9 @@ const (
 //   - progress requests, to which etcd 3.4 responds too early
 func TestDifferential(t *testing.T) {
 	ops := *operations
+	if os.Getenv("QUORATE_SAMPLE") != "" {
+		ops /= 10 // The CI sample has a time limit.
+	}
 	n := *seed
 	if n == 0 {
 		n = rand.Uint64()
