@@ -292,3 +292,17 @@ func BenchmarkShards(b *testing.B) {
 		must.Equal(b, forecast.Compute(l.View(), l.State().Cluster("s0"), nil).Successor, "b")
 	}
 }
+
+// A firewall may block the probes of a replica that is connected to the witnesses.
+func TestSkippedRenewalDoesNotChangeTheForecast(t *testing.T) {
+	unreachable := host.Observation{Host: "h2", Kind: host.SignalReach, Down: true}
+	l := newDemo(t, nil, observationFrom("w1", unreachable), observationFrom("w2", unreachable))
+	want := forecastSummary(l)
+	must.Contain(t, want, "pg2 would take over")
+	replicaLease, _ := l.State().KV.Lease(2)
+	l.MustApply(cluster.LeaseCheckpoint{
+		Term:      l.Term(),
+		Remaining: []cluster.RemainingTTL{{ID: 2, Epoch: replicaLease.Epoch, RemainingMS: 15_000}},
+	})
+	must.Equal(t, forecastSummary(l), want)
+}

@@ -29,6 +29,13 @@ func (m patroniModel) scheduleFailure(t *trial) {
 		key := []byte(t.original.Spec.Prefix() + "status")
 		t.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: key, Value: status})})
 	}
+	// A surviving replica that has skipped a renewal renews in its next loop.
+	for _, member := range t.original.Members {
+		if _, isLate := t.State.RemainingTTL(member.Lease); isLate && !t.losesMember(member.Name) {
+			lease, _ := t.State.KV.Lease(member.Lease)
+			t.apply(cluster.LeaseCheckpoint{Remaining: []cluster.RemainingTTL{{ID: lease.ID, Epoch: lease.Epoch}}})
+		}
+	}
 	m.defaultModel.scheduleFailure(t)
 }
 
@@ -60,7 +67,7 @@ func (patroniModel) primaryReleased(t *trial) {
 	if former := c.FormerPrimaryAwaitingSuccessor(); former == nil || former.Succession.Quorum == 0 {
 		return
 	}
-	loop := time.Duration(min(cmp.Or(c.Settings.RenewInterval, 10), 3600)) * time.Second
+	loop := c.Settings.RenewalPeriod()
 	t.events = append(t.events, scheduledEvent{t.elapsedTime() + loop + raceTime, func() {
 		for _, m := range c.Members {
 			if !t.losesMember(m.Name) && m.Healthy() {

@@ -15,9 +15,9 @@ const ruleReplicaRenewal = "candidate.renewal"
 // if the probes show that the failure affects only the primary. After a site failure, a replica is
 // late while it switches to another witness, and that must not delay the failover.
 //
-// Probes that have not failed prove nothing. They succeed if a firewall blocks only the etcd port,
-// and an overloaded witness reports failures late. Lease checkpoints are not late, because the loop
-// that expires leases also writes them.
+// Probes alone do not show that a replica can renew. They succeed if a firewall blocks only the etcd
+// port, and an overloaded witness reports failures late. Lease checkpoints are not late, because the
+// loop that expires leases also writes them.
 func suspectSilence(view cluster.View, c *cluster.Cluster, replica *cluster.Member) time.Duration {
 	remaining, hasCheckpoint := view.State.RemainingTTL(replica.Lease)
 	if !hasCheckpoint {
@@ -42,6 +42,11 @@ func replicaRenewalTimeout(c *cluster.Cluster) time.Duration {
 // a block, so the failover continues as soon as one candidate renews.
 func waitsForReplicaRenewal(eval *cluster.Evaluator) bool {
 	view, c := eval.View, eval.Cluster
+	// The wait must not hide a cause that needs an operator, such as a broken fence device.
+	isBlocked := c.PendingFence.BlockedBy != "" && c.PendingFence.BlockedBy != cluster.RuleSettle
+	if isBlocked || c.PendingFence.Attempts > 0 {
+		return false
+	}
 	// An outage of all members began at most one loop after the primary's last renewal, and a
 	// checkpoint is up to 1/8 of the TTL old. Half of the TTL also covers a fault that spreads
 	// from host to host, such as a new firewall rule.

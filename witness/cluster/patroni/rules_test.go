@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/lab/scenario"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 )
 
@@ -78,4 +79,12 @@ func TestFailoverContinuesAtTheNextRenewal(t *testing.T) {
 		setSilence(sc, 3, 0)
 		must.Contain(t, sc.Run("decide"), "decides [failover.fence]")
 	}
+}
+
+// The operator must see the failed power-off, even while a replica skips a renewal.
+func TestSkippedRenewalDoesNotHideABlock(t *testing.T) {
+	sc := scenario.Play(t, threeMemberScenario+"\nexpire 1\ndecide\nfinished h1 unknown unknown\ndecide")
+	setSilence(sc, 2, 15*time.Second)
+	setSilence(sc, 3, 15*time.Second)
+	must.Equal(t, witness.Evaluate(sc.View(), "pg").DecisiveRule, "fence.unconfirmed")
 }

@@ -18,7 +18,7 @@ const (
 	discoveryValidity = time.Minute
 	// maxBatch limits the number of logins that run in parallel.
 	maxBatch = 16
-	// maxBatchPerProcess is a lower limit for few processes. A process verifies passwords in its only
+	// maxBatchPerProcess limits them for each known process. A process verifies passwords in its only
 	// thread, so parallel logins delay each other and the application's queries.
 	maxBatchPerProcess = 5
 	// maxLogins limits the number of logins in one discovery.
