@@ -18,8 +18,8 @@ const (
 	discoveryValidity = time.Minute
 	// maxBatch limits the number of logins that run in parallel.
 	maxBatch = 16
-	// maxBatchPerProcess limits them for each known process. A process verifies passwords in its only
-	// thread, so parallel logins delay each other and the application's queries.
+	// maxBatchPerProcess limits the parallel logins for each known process. A process verifies
+	// passwords in its only thread, so logins delay each other and the application's queries.
 	maxBatchPerProcess = 5
 	// maxLogins limits the number of logins in one discovery.
 	maxLogins = 2000
