@@ -75,6 +75,7 @@ func TestBenchFootprint(t *testing.T) {
 		{"active", results.measureActive},
 		{"large", results.measureLarge},
 		{"mass-failure", results.measureMassFailure},
+		{"smaller-failure", results.measureSmallerFailure},
 	} {
 		if lab.BenchPartEnabled("footprint") || lab.BenchPartEnabled("footprint-"+part.name) {
 			t.Run(part.name, part.measure)
@@ -156,6 +157,13 @@ func (f footprint) measureLarge(t *testing.T) {
 func (f footprint) measureMassFailure(t *testing.T) {
 	samples := alternate(t, systemBaseline, 3000, measureActiveClusters)
 	f.publish(t, "mass-failure", "s", samples["site-decided s"])
+}
+
+// measureSmallerFailure repeats the mass failure with 1,000 clusters, which do not saturate two CPU
+// cores before the failure.
+func (f footprint) measureSmallerFailure(t *testing.T) {
+	samples := alternate(t, systemBaseline, 1000, measureActiveClusters)
+	f.publish(t, "mass-failure-1000", "s", samples["site-decided s"])
 }
 
 // alternate runs a scenario on Quorate and on the peer in turn, and returns the samples of each
