@@ -76,6 +76,9 @@ func (q *overloadLimiter) releaseGrantSlot() { <-q.grantSlots }
 // acquire waits up to maxWait for one of the slots, and returns ErrGRPCRequestTooManyRequests if it
 // gets none.
 func (q *overloadLimiter) acquire(ctx context.Context, slots chan struct{}, maxWait time.Duration) error {
+	if err := ctx.Err(); err != nil {
+		return toStatus(err) // The client has already given up, which is no sign of overload.
+	}
 	select {
 	case slots <- struct{}{}:
 		return nil

@@ -81,6 +81,9 @@ func (a *api) throttleRequest(ctx context.Context, acc *account, req any) error 
 	if quota == nil {
 		return nil
 	}
+	if err := ctx.Err(); err != nil {
+		return toStatus(err) // The client has already given up, which must not be recorded as a refusal.
+	}
 	limiter, units := quota.calls, 1+sizeInKiB(req)
 	switch req.(type) {
 	case *pb.LeaseKeepAliveRequest:
