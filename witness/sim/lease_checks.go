@@ -69,7 +69,7 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	if e.res.Err != nil {
 		return
 	}
-	w.forgetFailedMoves(next)
+	w.forgetFailedMoves(prev, next)
 	switch cmd := e.cmd.(type) {
 	case cluster.StartAction:
 		// A cancelable action has not sent a command to a device yet, and this entry allows it to.
@@ -98,14 +98,17 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	}
 }
 
-// forgetFailedMoves drops the planned move of a service whose primary has lost its lease before the
-// move. The switchover has then failed, even if a later failover promotes the same machine.
-func (w *world) forgetFailedMoves(state *witness.State) {
+// forgetFailedMoves drops the planned move of a service if its primary has lost the lease before the
+// move, or if a machine other than the target was promoted. The switchover has then failed, even if a
+// later failover promotes the target.
+func (w *world) forgetFailedMoves(prev, next *witness.State) {
 	for _, s := range w.services {
 		if s.plannedExit == nil {
 			continue
 		}
-		if c := state.Cluster(s.name); c.PendingFence != nil && c.PrimaryHost != s.plannedExit.name {
+		c := next.Cluster(s.name)
+		isPromotion := c.Epoch != prev.Cluster(s.name).Epoch
+		if (c.PendingFence != nil || isPromotion) && c.PrimaryHost != s.plannedExit.name {
 			s.plannedExit = nil
 		}
 	}

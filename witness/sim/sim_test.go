@@ -83,7 +83,7 @@ func TestRegressions(t *testing.T) {
 		seeds   []uint64
 	}{
 		{"a clone started the first session of a member", leases, []uint64{1000564, 2000445, 2001463}},
-		{"the check mistook a failover for a planned move", leases, []uint64{3001121}},
+		{"the check mistook a failover for a planned move", leases, []uint64{3001121, 31001591}},
 		{"a promotion overtook a power-off request", leases, []uint64{2001040}},
 		{"the first entry of a simulated leader had no wall clock time", leases, []uint64{13000447}},
 		{"a watchdog reset counted as the test of a device", Options{MisconfigureDevice: true}, []uint64{12000263}},
