@@ -148,33 +148,6 @@ func (h *commitNotifier) send(
 	}
 }
 
-// RequestVote implements raft.Transport. It repeats a request that took too long, while this node is
-// still a candidate in that term. A voter with a slow disk can confirm the vote that it has stored in
-// the meantime, but a request for the next term would need all its writes again.
-func (h *commitNotifier) RequestVote(
-	id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, res *raft.RequestVoteResponse,
-) (err error) {
-	for range maxSendFailures {
-		began := time.Now()
-		err = h.NetworkTransport.RequestVote(id, addr, req, res)
-		timedOut := err != nil && time.Since(began) >= h.node.raftRequestTimeout()
-		if !timedOut || !h.node.isCandidateIn(req.Term) {
-			break
-		}
-	}
-	return err
-}
-
-// raftRequestTimeout returns how long the Raft transport waits for one response.
-func (n *Node) raftRequestTimeout() time.Duration {
-	return max(5*n.opts.ElectionTimeout, 2*time.Second)
-}
-
-func (n *Node) isCandidateIn(term uint64) bool {
-	r := n.runningRaft()
-	return r != nil && r.State() == raft.Candidate && r.CurrentTerm() == term
-}
-
 // scheduleNextRequestLocked sets how long the calling goroutine of Raft waits for a new entry. Raft
 // also uses that timeout before it repeats a failed request. All followers share the setting, so it
 // stays short until the goroutine of a failed request has had time to read it. The caller must hold

@@ -93,7 +93,9 @@ func (n *Node) watchLeader(ctx context.Context, raftNode *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case o := <-preVotes:
-			election.preVoteAt[string(o.Data.(raft.RequestPreVoteRequest).ID)] = time.Now()
+			req := o.Data.(raft.RequestPreVoteRequest)
+			election.preVoteAt[string(req.ID)] = time.Now()
+			n.recordCandidacy(&req)
 		case <-election.probed:
 		case <-timer.C:
 		}

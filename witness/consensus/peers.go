@@ -53,6 +53,8 @@ type peerInfo struct {
 	// lastAppendResponse is when the peer last responded to an AppendEntries request of this node,
 	// including heartbeats.
 	lastAppendResponse time.Time
+	// lastCandidacy is the last pre-vote request from the peer.
+	lastCandidacy candidacy
 
 	comparison peerComparison // comparison compares the peer's state with the state of this witness.
 	trustIndex uint64         // trustIndex is the index of the peer's trust list at its last hello.

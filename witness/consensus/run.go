@@ -164,7 +164,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	// Pipelining is off, because in v1.8.0 it can permanently stop the replication to a follower.
 	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          streamLayer{n.transport},
-		MaxPool:         4,
+		MaxPool:         maxPooledConns,
 		MaxRPCsInFlight: 1,
 		Timeout:         n.raftRequestTimeout(),
 		Logger:          logger,

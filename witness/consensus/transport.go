@@ -508,7 +508,7 @@ func (l streamLayer) Dial(addr raft.ServerAddress, timeout time.Duration) (net.C
 	defer cancel()
 	conn, err := l.transport.dial(ctx, kindRaft, l.transport.nameAt(string(addr)), string(addr))
 	if err != nil {
-		return nil, err
+		return nil, raftDialError{err}
 	}
 	return newRepeatConn(conn), nil
 }
