@@ -9,7 +9,9 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
+	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -26,6 +28,11 @@ type rpcClient struct {
 	mu    sync.Mutex
 	peers map[string]*peerLink
 }
+
+// maxDialLockTime is how long one dial may keep other callers from dialing the same peer. TCP retries
+// at growing intervals, so a dial that started during a network partition can hang long after the
+// partition has ended. Hellos and forwarded requests must not wait for such a dial.
+const maxDialLockTime = time.Second
 
 // peerLink holds the connection to one peer, which is dialed on demand.
 type peerLink struct {
@@ -53,6 +60,11 @@ func (l *rpcClient) linkTo(name string) *peerLink {
 func (p *peerLink) liveConn() *callConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.liveConnLocked()
+}
+
+// liveConnLocked is liveConn for a caller that holds p.mu.
+func (p *peerLink) liveConnLocked() *callConn {
 	if p.conn == nil {
 		return nil
 	}
@@ -65,18 +77,29 @@ func (p *peerLink) liveConn() *callConn {
 	}
 }
 
-// closeConn closes the connection, so that the next call dials again.
-func (p *peerLink) closeConn() {
+// closeConn closes c. If c is the link's connection, the next call dials again.
+func (p *peerLink) closeConn(c *callConn) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.conn != nil {
-		_ = p.conn.conn.Close()
+	if p.conn == c {
 		p.conn = nil
 	}
+	p.mu.Unlock()
+	_ = c.conn.Close()
+}
+
+// adoptConn makes c the link's connection, unless a concurrent dial has connected first. It returns
+// the connection to use.
+func (p *peerLink) adoptConn(c *callConn) *callConn {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.liveConnLocked() == nil {
+		p.conn = c
+	}
+	return p.conn
 }
 
 // connectTo returns the working connection to the named peer, and dials one if necessary. Only one
-// caller dials a peer at a time.
+// caller dials a peer at a time, unless a dial takes longer than maxDialLockTime.
 func (l *rpcClient) connectTo(ctx context.Context, name string) (*callConn, error) {
 	p := l.linkTo(name)
 	// The common case does not need the dial lock.
@@ -85,7 +108,9 @@ func (l *rpcClient) connectTo(ctx context.Context, name string) (*callConn, erro
 	}
 	select {
 	case p.dialing <- struct{}{}:
-		defer func() { <-p.dialing }()
+		unlock := sync.OnceFunc(func() { <-p.dialing })
+		defer unlock()
+		defer panics.AfterFunc(maxDialLockTime, unlock).Stop()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -105,21 +130,32 @@ func (l *rpcClient) connectTo(ctx context.Context, name string) (*callConn, erro
 	if !l.tasks.start(c.readResponses) {
 		return nil, errors.Join(net.ErrClosed, conn.Close())
 	}
-	p.mu.Lock()
-	p.conn = c
-	p.mu.Unlock()
-	return c, nil
+	adopted := p.adoptConn(c)
+	if adopted != c {
+		p.closeConn(c)
+	}
+	return adopted, nil
 }
 
-// call makes an internal call to the named peer. The error wraps errNotExecuted if the request
-// certainly had no effect there.
-func (l *rpcClient) call(ctx context.Context, name, method string, req []byte) ([]byte, error) {
+// connectForCall returns the connection for a call to the named peer. Every error wraps
+// errNotExecuted.
+func (l *rpcClient) connectForCall(ctx context.Context, name, method string) (*callConn, error) {
 	if l.transport.isBlockedByOutage(method) {
 		return nil, fmt.Errorf("%w: %w", errNotExecuted, errSimulatedOutage)
 	}
 	c, err := l.connectTo(ctx, name)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotExecuted, err)
+	}
+	return c, nil
+}
+
+// call makes an internal call to the named peer. The error wraps errNotExecuted if the request
+// certainly had no effect there.
+func (l *rpcClient) call(ctx context.Context, name, method string, req []byte) ([]byte, error) {
+	c, err := l.connectForCall(ctx, name, method)
+	if err != nil {
+		return nil, err
 	}
 	return c.call(ctx, method, req)
 }
@@ -131,21 +167,16 @@ func (l *rpcClient) call(ctx context.Context, name, method string, req []byte) (
 // The connection to a peer that is only slow stays open, because closing it would fail all the
 // requests that were forwarded over it.
 func (l *rpcClient) callOrDisconnect(ctx context.Context, name, method string, req []byte) ([]byte, error) {
-	link := l.linkTo(name)
-	before := link.responseCount()
-	resp, err := l.call(ctx, name, method, req)
-	if ctx.Err() == context.DeadlineExceeded && link.responseCount() == before {
-		link.closeConn()
+	c, err := l.connectForCall(ctx, name, method)
+	if err != nil {
+		return nil, err
+	}
+	before := c.responses.Load()
+	resp, err := c.call(ctx, method, req)
+	if ctx.Err() == context.DeadlineExceeded && c.responses.Load() == before {
+		l.linkTo(name).closeConn(c)
 	}
 	return resp, err
-}
-
-// responseCount returns the number of responses on the current connection.
-func (p *peerLink) responseCount() uint64 {
-	if c := p.liveConn(); c != nil {
-		return c.responses.Load()
-	}
-	return 0
 }
 
 // lookupHandler returns the handler of an internal call, or nil.
