@@ -158,7 +158,9 @@ func (am *alertmanager) send(ctx context.Context, m *message) error {
 //
 // Alertmanager drops a resolution that arrives during a silence or an inhibition. A resolution is
 // therefore repeated for a while, and for longer if it may have been muted.
-func (am *alertmanager) syncAlerts(ctx context.Context, s sender, receiver string, all []*alert.Alert) error {
+func (am *alertmanager) syncAlerts(
+	ctx context.Context, s sender, receiver string, all []*alert.Alert, confirmQuorum func(context.Context) bool,
+) error {
 	var out []apiAlert
 	now := time.Now()
 	expiresAt := now.Add(max(4*am.resendInterval, minAlertLifetime))
@@ -183,10 +185,16 @@ func (am *alertmanager) syncAlerts(ctx context.Context, s sender, receiver strin
 				return err
 			}
 			replicated := filterReplicated(active(), s.witnessCluster)
-			if !am.hasLeaderPostedSince(replicated, s, a, now) {
-				noQuorumAlerts := s.buildMessage(a, d).alertmanagerAlerts(now, expiresAt)
-				out = append(noQuorumAlerts, extendAlerts(replicated, expiresAt)...)
+			if am.hasLeaderPostedSince(replicated, s, a, now) {
+				continue
 			}
+			// The alert stays open for a while after the quorum has returned. If another witness has
+			// already resolved it in Alertmanager, repeating it would page the operators again.
+			noQuorumAlerts := s.buildMessage(a, d).alertmanagerAlerts(now, expiresAt)
+			if !isPending && !containsAnyAlert(active(), noQuorumAlerts) && confirmQuorum(ctx) {
+				continue
+			}
+			out = append(noQuorumAlerts, extendAlerts(replicated, expiresAt)...)
 		case isResolvedUndelivered(a, d), !isPending && d.FirstDeliveredAt == d.LastDeliveredAt:
 			// The alert was resolved before the receiver got any notification. It is, or was, sent
 			// as a single one-shot message instead; see send.
@@ -213,6 +221,13 @@ func (am *alertmanager) syncAlerts(ctx context.Context, s sender, receiver strin
 		}
 	}
 	return am.postAlerts(ctx, out)
+}
+
+// containsAnyAlert reports whether an alert in active has the same labels as an alert in wanted.
+func containsAnyAlert(active, wanted []apiAlert) bool {
+	return slices.ContainsFunc(active, func(a apiAlert) bool {
+		return slices.ContainsFunc(wanted, func(w apiAlert) bool { return maps.Equal(a.Labels, w.Labels) })
+	})
 }
 
 // filterReplicated returns the active alerts that the Raft leader of the named witness cluster

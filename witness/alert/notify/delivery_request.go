@@ -149,7 +149,7 @@ func (c *Notifier) executeRequest(
 	isOneAcknowledgedAlert := len(selected) == 1 && selected[0].IsAcknowledged()
 	switch {
 	case len(request.Alerts) == 0 && isAlertmanager:
-		return delivered, am.syncAlerts(ctx, s, recv.Name, all)
+		return delivered, am.syncAlerts(ctx, s, recv.Name, all, c.confirmQuorum)
 	case request.Ack && isPagerDuty && isOneAcknowledgedAlert:
 		m := s.buildMessage(selected[0], selected[0].Delivery(recv.Name))
 		return nil, pager.sendRequests(ctx, pager.requestsForAllStages(m, "acknowledge"))
