@@ -42,6 +42,9 @@ type peerLink struct {
 
 	mu   sync.Mutex
 	conn *callConn
+	// dials is canceled when a dial has connected, which makes the other dials unnecessary.
+	dials       context.Context
+	cancelDials context.CancelFunc
 }
 
 // linkTo returns the link to the named peer, and creates it if necessary. It does not dial.
@@ -51,6 +54,7 @@ func (l *rpcClient) linkTo(name string) *peerLink {
 	p := l.peers[name]
 	if p == nil {
 		p = &peerLink{dialing: make(chan struct{}, 1)}
+		p.dials, p.cancelDials = context.WithCancel(context.Background())
 		l.peers[name] = p
 	}
 	return p
@@ -94,8 +98,17 @@ func (p *peerLink) adoptConn(c *callConn) *callConn {
 	defer p.mu.Unlock()
 	if p.liveConnLocked() == nil {
 		p.conn = c
+		p.cancelDials()
+		p.dials, p.cancelDials = context.WithCancel(context.Background())
 	}
 	return p.conn
+}
+
+// cancelOnConnect calls cancel when the link gets its next connection, unless stop is called first.
+func (p *peerLink) cancelOnConnect(cancel context.CancelFunc) (stop func() bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return context.AfterFunc(p.dials, cancel)
 }
 
 // connectTo returns the working connection to the named peer, and dials one if necessary. Only one
@@ -114,6 +127,9 @@ func (l *rpcClient) connectTo(ctx context.Context, name string) (*callConn, erro
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer p.cancelOnConnect(cancel)()
 	// The previous holder of the dial lock may have connected.
 	if c := p.liveConn(); c != nil {
 		return c, nil
@@ -124,6 +140,9 @@ func (l *rpcClient) connectTo(ctx context.Context, name string) (*callConn, erro
 	}
 	conn, err := l.transport.dial(ctx, kindRPC, name, addr)
 	if err != nil {
+		if c := p.liveConn(); c != nil {
+			return c, nil // Another dial has connected first.
+		}
 		return nil, err
 	}
 	c := newCallConn(conn)

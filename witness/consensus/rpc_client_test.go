@@ -69,3 +69,25 @@ func TestDialTimeoutKeepsTheConnectionOfAnotherCall(t *testing.T) {
 		must.Equal(t, client.linkTo(leader).liveConn() == conn, true, "the connection must stay open")
 	})
 }
+
+func TestAllCallersUseTheFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newClusterWithSlowDials(t)
+		leader, own := l.awaitUpgraded().name, l.follower().rpcClient
+		client := &rpcClient{transport: own.transport, addr: own.addr, tasks: own.tasks, peers: map[string]*peerLink{}}
+		// Only the first dial can finish before the deadline.
+		slow := context.WithValue(t.Context(), dialDelayKey{}, maxDialLockTime*6/5)
+		ctx, cancel := context.WithTimeout(slow, maxDialLockTime*3/2)
+		defer cancel()
+		results := make(chan error, 3)
+		for range cap(results) {
+			go func() {
+				_, err := client.call(ctx, leader, methodTerm, nil)
+				results <- err
+			}()
+		}
+		for range cap(results) {
+			must.NoError(t, <-results)
+		}
+	})
+}

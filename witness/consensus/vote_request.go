@@ -25,9 +25,9 @@ type candidacy struct {
 	logEnd     position
 }
 
-// RequestPreVote implements raft.WithPreVote. A voter refuses the request while it still follows the
-// failed leader, and normally wins the election in its own turn. A voter with an older log cannot get
-// the vote of this node, so the request is repeated as soon as that voter has become a candidate.
+// RequestPreVote implements raft.WithPreVote. A peer refuses the request while it still follows the
+// failed leader. It then becomes a candidate itself, and normally wins. If its log is older than this
+// node's, it cannot get this node's vote, so this node asks it again.
 func (h *commitNotifier) RequestPreVote(
 	id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, res *raft.RequestPreVoteResponse,
 ) error {
