@@ -24,7 +24,7 @@ const (
 	raftTimeout    = 2 * time.Second // raftTimeout limits a Raft barrier or a proposal.
 	// maxBackoff limits the wait after a failure, unless the receiver asks for more.
 	maxBackoff = 30 * time.Second
-	// recheckMargin is how long before a receiver-failing alert the receiver is tried once more.
+	// recheckMargin is the time between the last retry and the receiver-failing alert.
 	recheckMargin = 2 * time.Second
 	// rejectedRetryDelay is the wait before a message that was rejected for its content is sent
 	// again.
@@ -49,7 +49,7 @@ type deliveryWorker struct {
 	notes            map[uint64]alertNote // notes is indexed by alert ID.
 	preferredWitness string               // preferredWitness is the witness that made the last successful delivery.
 	backoff          time.Duration        // backoff is the wait after the last failure.
-	failingSince     time.Time            // failingSince is the first of the consecutive failures.
+	failingSince     time.Time            // failingSince is when the current series of failures began.
 	idleState        alert.State          // While the outbox equals idleState, there is nothing to do until wakeAt.
 	wakeAt           time.Time
 	// syncedState is the state that an Alertmanager last got. It gets all alerts again at resendAt.
@@ -263,8 +263,8 @@ func (l *deliveryWorker) handleFailure(
 	if f.Final {
 		wait = maxBackoff
 	}
-	// A failure is reported until the next attempt. Retry shortly before it raises an alert, because
-	// the receiver may have recovered during the backoff.
+	// A failure is reported until all notifications are delivered. Retry shortly before it raises an
+	// alert, because the receiver may have recovered during the backoff.
 	recheckAt := l.failingSince.Add(alert.KindOf(alert.ReceiverFailing).NotifyAfter - recheckMargin)
 	if untilRecheck := time.Until(recheckAt); untilRecheck > 0 {
 		wait = min(wait, untilRecheck)
