@@ -255,8 +255,30 @@ func (c *Cluster) WaitHealthy(t testing.TB) {
 		if err := checkHealthy(answer.Members, len(c.Members)); err != nil {
 			return err
 		}
-		return c.checkStreams(ctx, leader)
+		if err := c.checkStreams(ctx, leader); err != nil {
+			return err
+		}
+		return c.checkStreamingPublished(ctx, answer.Members)
 	})
+}
+
+// checkStreamingPublished returns an error if a replica streams, but its member key does not say so
+// yet. Patroni 3.0.4 and later publish that state in their next loop, and the witnesses refuse a
+// switchover to the replica until then.
+func (c *Cluster) checkStreamingPublished(ctx context.Context, published []memberView) error {
+	for _, m := range c.Members {
+		var own struct {
+			ReplicationState string `json:"replication_state"`
+		}
+		if _, _, err := c.Get(ctx, m, "/patroni", &own); err != nil {
+			return err
+		}
+		isPublished := func(v memberView) bool { return v.Name == m.Name && v.State == "streaming" }
+		if own.ReplicationState == "streaming" && !slices.ContainsFunc(published, isPublished) {
+			return fmt.Errorf("%s has not yet published that it is streaming", m.Name)
+		}
+	}
+	return nil
 }
 
 // checkStreams returns an error unless the leader's PostgreSQL reports that every other member
