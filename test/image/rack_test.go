@@ -237,7 +237,7 @@ func (r *rack) firstWitnessFiles() []image.File {
 
 // createJoinToken returns a token with which the named witness can join the cluster.
 func (r *rack) createJoinToken(name string) string {
-	var answer api.InviteResponse
+	var answer api.InviteResult
 	r.waitFor("an invitation", func(context.Context) error { return r.runCtlJSON(&answer, "witness", "invite", name) })
 	return answer.Token
 }

@@ -158,9 +158,9 @@ func (r *fixture) setUp(flags string) {
 // invitation can be issued until the CA is in the replicated state.
 func (r *fixture) createInvitation(flags string) string {
 	r.t.Helper()
-	var got api.InviteResponse
+	var got api.InviteResult
 	r.eventually("an invitation", func() (err error) {
-		got, err = runJSON[api.InviteResponse](r, "w1", "witnessctl witness invite"+flags)
+		got, err = runJSON[api.InviteResult](r, "w1", "witnessctl witness invite"+flags)
 		return err
 	})
 	return got.Token

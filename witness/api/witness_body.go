@@ -92,9 +92,9 @@ type InviteRequest struct {
 	By string `json:"by,omitempty" maxLength:"200"`
 }
 
-// InviteResponse contains a new invitation. The token is not stored, so it cannot be retrieved
+// InviteResult contains a new invitation. The token is not stored, so it cannot be retrieved
 // again.
-type InviteResponse struct {
+type InviteResult struct {
 	Meta
 	Token string  `json:"token" doc:"the token for witnessctl join. Keep it secret, because it lets any machine become a witness"`
 	TTL   float64 `json:"ttl" doc:"seconds for which the invitation is valid"`

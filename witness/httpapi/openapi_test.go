@@ -92,3 +92,26 @@ func TestTimesHaveUnits(t *testing.T) {
 		}
 	}
 }
+
+// oapi-codegen 2.9.0 names several types after each operation. If a schema has one of these names,
+// the generated client does not compile.
+func TestSchemaNamesDifferFromGeneratedTypes(t *testing.T) {
+	document := expectJSON[struct {
+		Paths      map[string]map[string]struct{ OperationID string }
+		Components struct{ Schemas map[string]any }
+	}](newDemo(t), http.StatusOK, "GET", "/openapi.json", "")
+	operationByType := map[string]string{}
+	for _, operations := range document.Paths {
+		for _, operation := range operations {
+			prefix := strings.ToLower(strings.ReplaceAll(operation.OperationID, "-", ""))
+			for _, suffix := range []string{"response", "params", "jsonrequestbody"} {
+				operationByType[prefix+suffix] = operation.OperationID
+			}
+		}
+	}
+	for schema := range document.Components.Schemas {
+		if operation, exists := operationByType[strings.ToLower(schema)]; exists {
+			t.Errorf("rename the schema %s, because oapi-codegen uses that name for operation %s", schema, operation)
+		}
+	}
+}

@@ -20,7 +20,7 @@ type CertIssuer interface {
 		ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter,
 	) (token string, err error)
 	// Join redeems an invitation. from is the IP address of the new witness.
-	Join(ctx context.Context, order enroll.JoinRequest, from string) (enroll.JoinResponse, error)
+	Join(ctx context.Context, order enroll.JoinRequest, from string) (enroll.JoinResult, error)
 	// Issue signs the certificate of a client or of a corosync cluster, and returns it with the CA
 	// certificate. If life is 0, the certificate has the default lifetime.
 	Issue(
@@ -40,20 +40,20 @@ func secondsOrDefault(seconds float64, fallback time.Duration) time.Duration {
 }
 
 // createInvitation returns a single-use token with which a new witness can join.
-func (a *API) createInvitation(ctx context.Context, in *body[api.InviteRequest]) (api.InviteResponse, error) {
+func (a *API) createInvitation(ctx context.Context, in *body[api.InviteRequest]) (api.InviteResult, error) {
 	ttl := secondsOrDefault(in.Body.TTL, defaultInviteTTL)
 	sig := resolveAuthor(ctx, in.Body.By, "")
 	by := membership.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
 	token, err := a.opts.CertIssuer.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
-	return api.InviteResponse{Token: token, TTL: ttl.Seconds()}, err
+	return api.InviteResult{Token: token, TTL: ttl.Seconds()}, err
 }
 
 // joinWitnessCluster redeems the invitation of a new witness, and adds the API URLs of the existing
 // witnesses to the response.
-func (a *API) joinWitnessCluster(ctx context.Context, in *body[enroll.JoinRequest]) (enroll.JoinResponse, error) {
+func (a *API) joinWitnessCluster(ctx context.Context, in *body[enroll.JoinRequest]) (enroll.JoinResult, error) {
 	// A refusal is final, so it must not be based on a stale state.
 	if _, err := a.readState(ctx, true); err != nil {
-		return enroll.JoinResponse{}, err
+		return enroll.JoinResult{}, err
 	}
 	from := callerOf(ctx).address
 	if host, _, err := net.SplitHostPort(from); err == nil {

@@ -328,8 +328,8 @@ func (fakeSealer) OpenText(_, text string) (string, error) {
 // noJoinIssuer issues certificates, but rejects every join.
 type noJoinIssuer struct{ *enroll.CertManager }
 
-func (noJoinIssuer) Join(context.Context, enroll.JoinRequest, string) (enroll.JoinResponse, error) {
-	return enroll.JoinResponse{}, entry.ErrNoQuorum
+func (noJoinIssuer) Join(context.Context, enroll.JoinRequest, string) (enroll.JoinResult, error) {
+	return enroll.JoinResult{}, entry.ErrNoQuorum
 }
 
 // newRemediationFixture returns a fixture whose witnesses detect drift between themselves and can

@@ -259,7 +259,7 @@ func (a *app) useClientConfig(c *clientConfig) error {
 func (a *app) newInvitationsCheck(tokens *[]string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for len(*tokens) < 2 {
-			var got api.InviteResponse
+			var got api.InviteResult
 			if err := a.send(ctx, postCall("/v1/invites", api.InviteRequest{By: defaultBy()}), &got); err != nil {
 				return err
 			}

@@ -188,7 +188,7 @@ func (w *witnessSetup) loadOrCreateKey() (crypto.Signer, error) {
 //
 // The request contains the token's secret, so it is sent only over TLS, and only to a server whose
 // CA has the fingerprint in the token. The exit code is ExitRefused if a retry cannot help.
-func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinRequest) (*enroll.JoinResponse, error) {
+func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinRequest) (*enroll.JoinResult, error) {
 	raw, err := json.Marshal(request)
 	if err != nil {
 		return nil, err
@@ -240,7 +240,7 @@ func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinR
 
 // sendJoin posts a join request to one witness, with a TLS configuration that is pinned to the CA
 // in the token.
-func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enroll.JoinResponse, error) {
+func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enroll.JoinResult, error) {
 	witness, err := client.New([]string{server}, client.Identity{}, client.Options{TLS: pinned})
 	if err != nil {
 		return nil, err
@@ -256,7 +256,7 @@ func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byt
 		return nil, err
 	}
 	raw, readErr := io.ReadAll(io.LimitReader(res.Body, 1<<20))
-	out := new(enroll.JoinResponse)
+	out := new(enroll.JoinResult)
 	decodeErr := decodeResponse(raw, out)
 	if readErr != nil {
 		return out, readErr

@@ -86,7 +86,7 @@ func TestJoinWritesTheConfigurationLast(t *testing.T) {
 			return
 		}
 		certPEM := string(pki.EncodeCert(got.Raw))
-		_ = json.NewEncoder(w).Encode(enroll.JoinResponse{Cluster: "quorate", Cert: certPEM, CA: string(ca.PEM())})
+		_ = json.NewEncoder(w).Encode(enroll.JoinResult{Cluster: "quorate", Cert: certPEM, CA: string(ca.PEM())})
 	}))
 	first.TLS = &tls.Config{
 		Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw, ca.Cert.Raw}, PrivateKey: key}},

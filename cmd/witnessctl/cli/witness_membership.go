@@ -301,7 +301,7 @@ func (a *app) inviteWitnesses(c *cobra.Command) action {
 		}
 		for i, name := range names {
 			request := api.InviteRequest{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
-			err := sendAndPrint(ctx, a, postCall("/v1/invites", request), func(w io.Writer, body *api.InviteResponse) {
+			err := sendAndPrint(ctx, a, postCall("/v1/invites", request), func(w io.Writer, body *api.InviteResult) {
 				if i == 0 {
 					fmt.Fprintf(w, "Each token is valid for %s.\n"+
 						"On a new appliance, paste the token into the setup page. On any other machine, run:\n",

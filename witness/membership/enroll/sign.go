@@ -27,8 +27,8 @@ type JoinRequest struct {
 	CSR     string `json:"request" maxLength:"10000" doc:"certificate signing request (PKCS#10) in PEM format"`
 }
 
-// JoinResponse has the certificates, the gossip key and the addresses that a new witness needs.
-type JoinResponse struct {
+// JoinResult has the certificates, the gossip key and the addresses that a new witness needs.
+type JoinResult struct {
 	Cluster   string   `json:"cluster"`
 	Cert      string   `json:"cert" doc:"certificate of the new witness in PEM format"`
 	CA        string   `json:"ca" doc:"CA certificate in PEM format"`
@@ -71,7 +71,7 @@ func (k *CertManager) Invite(
 // Join signs the certificate of a new witness that has a valid invitation. An invalid request adds
 // nothing to the Raft log, and is passed to OnJoinRejected. from is the network address of the
 // client.
-func (k *CertManager) Join(ctx context.Context, req JoinRequest, from string) (JoinResponse, error) {
+func (k *CertManager) Join(ctx context.Context, req JoinRequest, from string) (JoinResult, error) {
 	out, err := k.signJoinRequest(ctx, req, from)
 	if err == nil {
 		return *out, nil
@@ -79,13 +79,13 @@ func (k *CertManager) Join(ctx context.Context, req JoinRequest, from string) (J
 	if k.OnJoinRejected != nil {
 		k.OnJoinRejected(from, err)
 	}
-	return JoinResponse{}, err
+	return JoinResult{}, err
 }
 
 // signJoinRequest validates a join request, signs the certificate, and records the enrollment and
 // the certificate in the Raft log. It refuses any name or address that would let the new witness
 // impersonate another one.
-func (k *CertManager) signJoinRequest(ctx context.Context, req JoinRequest, from string) (*JoinResponse, error) {
+func (k *CertManager) signJoinRequest(ctx context.Context, req JoinRequest, from string) (*JoinResult, error) {
 	key, err := pki.ParseCSRPublicKey([]byte(req.CSR))
 	if err != nil {
 		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
@@ -150,7 +150,7 @@ func (k *CertManager) signJoinRequest(ctx context.Context, req JoinRequest, from
 	if _, err := k.Node.Propose(ctx, newCertificateRecord(cert, before.Invitation(cmd.Hash).By)); err != nil {
 		return nil, err
 	}
-	return &JoinResponse{
+	return &JoinResult{
 		Cluster:   ca.Cluster,
 		Cert:      string(pki.EncodeCert(cert.Raw)),
 		CA:        string(ca.PEM()),
