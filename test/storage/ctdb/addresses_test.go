@@ -30,7 +30,11 @@ func (o *observer) watchAddresses(t *testing.T, l *lab.Lab, nodes []*node) {
 		byID[id] = n
 		host.Run(t, "ip", "netns", "set", n.Namespace(), id)
 	}
-	monitor := host.MustStart(t, lab.Command{Argv: []string{"ip", "-oneline", "monitor", "address", "all-nsid"}})
+	// At its start, `ip monitor` (iproute2 6.1) opens every file in /run/netns, and prints an error for
+	// a namespace that another test is creating or deleting. Any error fails this test, so the monitor
+	// gets an empty directory. It needs only the IDs, which the kernel stores.
+	const script = "mount -t tmpfs none /run/netns && exec ip -oneline monitor address all-nsid"
+	monitor := host.MustStart(t, lab.Command{Argv: []string{"unshare", "--mount", "sh", "-c", script}})
 	lab.WaitText(t, waitTimeout, func(ctx context.Context) (string, error) {
 		_, err := nodes[0].TryRun(ctx, "ip", "address", "replace", "127.0.0.2/8", "dev", "lo")
 		return monitor.Output(), err
