@@ -163,7 +163,9 @@ func (l *rpcClient) connectForCall(ctx context.Context, name, method string) (*c
 		return nil, fmt.Errorf("%w: %w", errNotExecuted, errSimulatedOutage)
 	}
 	c, err := l.connectTo(ctx, name)
-	if err != nil {
+	// A caller whose context has ended cannot wait for a response. Its request would have an unknown
+	// outcome, and callOrDisconnect would close a working connection.
+	if err := cmp.Or(err, ctx.Err()); err != nil {
 		return nil, fmt.Errorf("%w: %w", errNotExecuted, err)
 	}
 	return c, nil

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"errors"
 	"net"
 	"testing"
 	"testing/synctest"
@@ -67,6 +68,21 @@ func TestDialTimeoutKeepsTheConnectionOfAnotherCall(t *testing.T) {
 		conn := must.Get(client.connectTo(t.Context(), leader))(t)
 		time.Sleep(helloInterval)
 		must.Equal(t, client.linkTo(leader).liveConn() == conn, true, "the connection must stay open")
+	})
+}
+
+func TestExpiredCallIsNotSentAndKeepsTheConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newClusterWithSlowDials(t)
+		leader, own := l.awaitUpgraded().name, l.follower().rpcClient
+		client := &rpcClient{transport: own.transport, addr: own.addr, tasks: own.tasks, peers: map[string]*peerLink{}}
+		conn := must.Get(client.connectTo(t.Context(), leader))(t)
+		expired, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+
+		_, err := client.callOrDisconnect(expired, leader, methodTerm, nil)
+		must.Equal(t, client.linkTo(leader).liveConn() == conn, true, "the connection must stay open")
+		must.Equal(t, errors.Is(err, errNotExecuted), true, err)
 	})
 }
 
