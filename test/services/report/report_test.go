@@ -45,14 +45,7 @@ func TestReportedDowntimeMatchesAnIndependentClient(t *testing.T) {
 	f.waitForWrites(t, f.waitProtected(t))
 
 	target := f.cluster.Replica(f.waitProtected(t))
-	lab.Wait(t, lab.DefaultTimeout, "the switchover", func(ctx context.Context) error {
-		// Patroni may not report the replica as streaming yet.
-		out, err := f.TryCtl(ctx, "switchover", "demo", "--to", target.Name, "--reason", "test")
-		if err != nil && !strings.Contains(err.Error(), "it is not replicating from") {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		return err
-	})
+	f.Ctl(t, "switchover", "demo", "--to", target.Name, "--reason", "test")
 	f.waitForWrites(t, target)
 
 	lost := f.waitProtected(t)
