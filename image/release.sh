@@ -46,8 +46,9 @@ rm -rf "$OUT"
 mkdir -p "$OUT" "$stage/man" "$stage/completion" "$stage/tool"
 
 dated_version=$(image/version.sh "$VERSION")
-# The version is rewritten so that both dpkg and rpm sort v0.1.0-52-gabc after v0.1.0.
-package_version=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty/+dirty/; s/-/~/g' <<<"$VERSION")
+# The version is rewritten so that both dpkg and rpm sort v0.1.0, v0.1.0-dirty and v0.1.0-52-gabc
+# in this order.
+package_version=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty/+0.dirty/; s/-/~/g' <<<"$VERSION")
 case "$package_version" in
 [0-9]*.*) ;;
 *) package_version="0~${dated_version##*+}~$package_version" ;; # Commit hashes have no order, so the time comes first.
