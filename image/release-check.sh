@@ -28,10 +28,11 @@ for file in *.qcow2 *.vhdx *.ova; do
 	qemu-img compare -q "$work/raw" "$file" || fail "$file differs from the raw image"
 done
 
-bash -ec "$verify" || fail "the documented commands reject the release"
+# The commands run without -e, as they do in the shell of a user.
+bash -c "$verify" || fail "the documented commands reject the release"
 archives=(*.tar.gz)
 echo >>"${archives[0]}"
-! bash -ec "$verify" &>/dev/null || fail "the documented commands accept a modified file"
+! bash -c "$verify" &>/dev/null || fail "the documented commands accept a modified file"
 sha256sum "${archives[0]}" >SHA256SUMS
-! bash -ec "$verify" &>/dev/null || fail "the documented commands accept modified checksums"
+! bash -c "$verify" &>/dev/null || fail "the documented commands accept modified checksums"
 echo "both builds have the same contents, and the documented commands detect modified files"
