@@ -80,6 +80,7 @@ func TestContainerGuide(t *testing.T) {
 
 	t.Log("The witnessctl that is copied from the image must find the admin credentials.")
 	s.runShell("w1", prologue+findBlock("podman cp")+"witnessctl witness invite w4")
+	s.runShell("w2", prologue+findBlock("podman cp")+"witnessctl status")
 }
 
 func buildContainerImage(t *testing.T, root string) {
