@@ -48,7 +48,8 @@ func (id *Identity) TLS() *tls.Config {
 
 // InitWitnesses sets up three witnesses with `witnessctl init`, which enables TLS, and starts them.
 // They have the addresses that the documentation uses: 10.0.1.11, 10.0.2.11 and 10.0.3.11, with the
-// client at 10.0.9.50. InitWitnesses returns when every witness accepts the admin certificate.
+// client at 10.0.9.50. InitWitnesses returns when every witness has the CA and accepts the admin
+// certificate.
 //
 // Only Config and Prepare of the options are used. A Config line such as `http: {key: value}` is
 // merged into the section that init has written.
@@ -96,8 +97,24 @@ func (l *Lab) InitWitnesses(t testing.TB, opts WitnessOptions) *WitnessCluster {
 		}
 		wc.Start(t, n)
 	}
+	wc.waitForCA(t)
 	wc.WaitUpToDate(t)
 	return wc
+}
+
+// waitForCA waits until the Raft leader has imported the CA, which happens shortly after the first
+// election. Until then, the witnesses cannot issue certificates or adopt a cluster.
+func (wc *WitnessCluster) waitForCA(t testing.TB) {
+	t.Helper()
+	Wait(t, DefaultTimeout, "the import of the CA", func(ctx context.Context) error {
+		var body struct {
+			HasCA bool `json:"has_ca"`
+		}
+		if err := wc.Get(ctx, "/v1/certificates", &body); err != nil {
+			return err
+		}
+		return ErrorUnless(body.HasCA, "the witnesses have no CA")
+	})
 }
 
 // InitAppliance sets up a cluster of the single witness w1 with `witnessctl init`, but does not start
@@ -129,7 +146,7 @@ func (wc *WitnessCluster) WaitUpToDate(t testing.TB) {
 func (wc *WitnessCluster) IssueCert(t testing.TB, name string) *Identity {
 	t.Helper()
 	dir := filepath.Join(wc.Lab.dataDir, "certificates", name)
-	// The command fails until the CA is in the replicated state.
+	// The command fails until the witness can decrypt the CA key.
 	wc.WaitCtlOutput(t, DefaultTimeout, "", "cert", "issue", name, "--out", dir)
 	return loadIdentity(t, dir, name)
 }
