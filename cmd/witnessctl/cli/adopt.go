@@ -133,9 +133,10 @@ func (a *app) requireCA(ctx context.Context) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil || body.HasCA {
 		return err
 	}
-	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). To adopt the " +
-		"cluster manually, run this command with --dry-run, and apply the printed configuration with `witnessctl " +
-		"apply`. Then issue the cluster's certificate with your own CA (docs/guides/certificates.md)")
+	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). " +
+		"If you have just set up the witnesses, try again in a few seconds. If you use your own CA, " +
+		"run this command with --dry-run, and apply the printed configuration with `witnessctl apply`. " +
+		"Then issue the cluster's certificate with your CA (docs/guides/certificates.md)")
 }
 
 // witnessAddresses returns the IP addresses of all witnesses.
