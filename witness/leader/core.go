@@ -156,16 +156,11 @@ func (c *Core) collectSignals(v witness.View) []entry.Command {
 		if cl.Primary == "" || cl.PendingFence != nil || !cl.Traits().SinglePrimary {
 			continue
 		}
-		if patroni.AwaitsWatchdog(cl) {
+		if change := patroni.NextUnconfirmedChange(cl); change != nil {
 			c.schedule.ScheduleBy(name, now.Add(watchdogInterval))
-			// A renewal that came long enough after the watchdog settings were published confirms
-			// the watchdog.
 			ago, renewed := c.LastRenewal(cl.PrimaryLease)
-			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(watchdogs) < maxSignals {
-				watchdogs = append(watchdogs, patroni.WatchdogRef{
-					Cluster: name,
-					Index:   patroni.StateOf(cl).Watchdog.Index,
-				})
+			if renewed && change.IsConfirmedBy(cl, v.Now.Add(-ago)) && len(watchdogs) < maxSignals {
+				watchdogs = append(watchdogs, patroni.WatchdogRef{Cluster: name, Index: change.Index})
 			}
 		}
 		sinceRenewal, isKnown := c.SinceRenewal(cl.PrimaryLease)

@@ -87,6 +87,7 @@ func TestRegressions(t *testing.T) {
 		{"a promotion overtook a power-off request", leases, []uint64{2001040}},
 		{"the first entry of a simulated leader had no wall clock time", leases, []uint64{13000447}},
 		{"a watchdog reset counted as the test of a device", Options{MisconfigureDevice: true}, []uint64{12000263}},
+		{"a primary missed the response to its write of /failsafe", Options{Sites: true}, []uint64{53000181}},
 	} {
 		for _, seed := range c.seeds {
 			if r := Run(seed, c.options); len(r.Violations) > 0 {

@@ -117,11 +117,14 @@ func handleFailsafe(sc *Scenario, in input) {
 }
 
 // handleArmed records that the Raft leader has seen a lease renewal that confirms the primary's
-// watchdog: `armed pg`.
+// watchdog or failsafe settings: `armed pg`.
 func handleArmed(sc *Scenario, in input) {
 	ref := patroni.WatchdogRef{Cluster: in.positionalArg(0)}
-	if watchdog := patroni.StateOf(sc.State().Cluster(in.positionalArg(0))).Watchdog; watchdog != nil {
-		ref.Index = watchdog.Index
+	switch state := patroni.StateOf(sc.State().Cluster(ref.Cluster)); {
+	case state.Watchdog != nil:
+		ref.Index = state.Watchdog.Index
+	case state.FailsafeChange != nil:
+		ref.Index = state.FailsafeChange.Index
 	}
 	sc.apply(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{ref}})
 }

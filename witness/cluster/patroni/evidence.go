@@ -34,7 +34,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
 	status := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
-	case c.Spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry:
+	case !assumesStepDown(c):
 		status.Reason = "lease expiry alone does not allow a failover, because `on_unconfirmed_fencing` is set to " +
 			"`block`"
 		status.NextSteps = []api.Remedy{
@@ -44,6 +44,11 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 	case c.Settings.Pause:
 		status.Reason = "the cluster is in maintenance mode, so Patroni does not stop the primary when its lease " +
 			"expires"
+	case StateOf(c).FailsafeChange != nil:
+		status.Reason = fmt.Sprintf("%s may keep running in failsafe mode after its lease expires. "+
+			"Patroni's failsafe settings or members have changed, and the primary has not yet confirmed that by "+
+			"renewing its lease",
+			c.Primary)
 	default:
 		status.Available = true
 		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires. "+
@@ -156,6 +161,9 @@ func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) 
 	editState(c).QuorumCommit = next.Settings.Quorum
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
+	}
+	if old.Settings.Failsafe && !next.Settings.Failsafe && assumesStepDown(c) {
+		suspendAssumption(tx, c)
 	}
 	if checkSyncSettings(next.Settings) != nil {
 		return

@@ -45,11 +45,8 @@ func (Kind) KeyChanged(tx cluster.Tx, name, key string, ev *kv.Event) {
 		updateEvidenceForSettings(tx, c, ev)
 		tx.Put(c, true)
 		clearStaleSync(tx, name)
-	case key == "failsafe" && StateOf(tx.State.Cluster(name)).Watchdog != nil:
-		// A primary that missed the answer to this write keeps using its old list.
-		c := tx.CopyCluster(name)
-		resetWatchdog(c)
-		tx.Put(c, true)
+	case key == "failsafe":
+		applyFailsafeKey(tx, name, ev)
 	case key == "status" && ev.Type == kv.Put:
 		var status struct {
 			Optime int64 `json:"optime"`

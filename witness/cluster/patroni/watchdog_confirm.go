@@ -26,12 +26,13 @@ type Watchdog struct {
 }
 
 // ConfirmWatchdogs is the command that records that primaries have renewed their leases after
-// arming their watchdogs. Only the Raft leader proposes it, because renewals are not in the log.
+// arming their watchdogs, or after another [UnconfirmedChange]. Only the Raft leader proposes it,
+// because renewals are not in the log.
 type ConfirmWatchdogs struct {
 	Items []WatchdogRef `json:"items"`
 }
 
-// WatchdogRef names the watchdog settings of one cluster by their Watchdog.Index.
+// WatchdogRef names an [UnconfirmedChange] of one cluster by its index.
 type WatchdogRef struct {
 	Cluster string `json:"cluster"`
 	Index   uint64 `json:"index"`
@@ -40,32 +41,52 @@ type WatchdogRef struct {
 // CommandName returns the name of the command in the Raft log.
 func (ConfirmWatchdogs) CommandName() string { return "confirm-watchdogs" }
 
-// AwaitsWatchdog reports whether the watchdog of a live primary still has to be confirmed.
-func AwaitsWatchdog(c *cluster.Cluster) bool {
-	return StateOf(c).Watchdog != nil && !StateOf(c).Watchdog.Confirmed && !c.LacksLivePrimary()
+// UnconfirmedChange identifies a log entry that changed the watchdog or the failsafe settings, and
+// that the primary may not have acted on yet.
+type UnconfirmedChange struct {
+	Index uint64     `json:"index"`
+	Since entry.Time `json:"since"`
 }
 
-// ConfirmsWatchdog reports whether a lease renewal at the given cluster time confirms the watchdog,
-// because it came at least one Patroni loop (loop_wait, 10 s by default) after the settings were
-// published. The cluster must have a [Watchdog].
-func ConfirmsWatchdog(c *cluster.Cluster, renewedAt entry.Time) bool {
+// NextUnconfirmedChange returns a change that a live primary still has to confirm, or nil.
+func NextUnconfirmedChange(c *cluster.Cluster) *UnconfirmedChange {
+	if c.LacksLivePrimary() {
+		return nil
+	}
+	if w := StateOf(c).Watchdog; w != nil && !w.Confirmed {
+		return &UnconfirmedChange{Index: w.Index, Since: w.Since}
+	}
+	return StateOf(c).FailsafeChange
+}
+
+// IsConfirmedBy reports whether a lease renewal at the given cluster time confirms the change,
+// because it came at least one Patroni loop (loop_wait, 10 s by default) later.
+func (u UnconfirmedChange) IsConfirmedBy(c *cluster.Cluster, renewedAt entry.Time) bool {
 	loop := time.Duration(min(cmp.Or(max(c.Settings.RenewInterval, 0), 10), 3600)) * time.Second
-	return renewedAt >= StateOf(c).Watchdog.Since.Add(loop)
+	return renewedAt >= u.Since.Add(loop)
 }
 
-// confirmWatchdogs applies a [ConfirmWatchdogs] command. It skips a cluster whose watchdog settings
-// have changed since the command was proposed, because the renewal does not confirm the new
-// settings.
+// confirmWatchdogs applies a [ConfirmWatchdogs] command. It skips a cluster whose settings have
+// changed since the command was proposed, because the renewal does not confirm the new settings.
 func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 	for _, ref := range cmd.Items {
 		c := tx.State.Cluster(ref.Cluster)
-		if c == nil || !AwaitsWatchdog(c) || StateOf(c).Watchdog.Index != ref.Index {
+		if c == nil {
+			continue
+		}
+		if change := NextUnconfirmedChange(c); change == nil || change.Index != ref.Index {
 			continue
 		}
 		c = tx.CopyCluster(c.Name)
-		watchdog := *StateOf(c).Watchdog
-		watchdog.Confirmed = true
-		editState(c).Watchdog = &watchdog
+		s := editState(c)
+		if s.Watchdog != nil {
+			watchdog := *s.Watchdog
+			watchdog.Confirmed = true
+			s.Watchdog = &watchdog
+		}
+		if s.FailsafeChange != nil && s.FailsafeChange.Index <= ref.Index {
+			s.FailsafeChange = nil
+		}
 		tx.Put(c, true)
 	}
 }

@@ -1,0 +1,62 @@
+package patroni
+
+import (
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/kv"
+)
+
+// In failsafe_mode, a primary keeps running after its lease has expired, if all members in its own
+// copy of /failsafe accept its calls. A primary that misses the response to its write of that key
+// keeps its old copy (write_failsafe in Patroni 3.0.2). It then never calls a member that it has just
+// added, although that member finds itself in the key and asks to be promoted.
+
+// applyFailsafeKey suspends the evidence that depends on the primary's copy of /failsafe.
+func applyFailsafeKey(tx cluster.Tx, name string, ev *kv.Event) {
+	stored := tx.State.Cluster(name)
+	hasWatchdog := StateOf(stored).Watchdog != nil
+	affectsAssumption := assumesStepDown(stored) && addsFailsafeMember(ev)
+	if !hasWatchdog && !affectsAssumption {
+		return
+	}
+	c := tx.CopyCluster(name)
+	if hasWatchdog {
+		resetWatchdog(c)
+	}
+	if affectsAssumption {
+		suspendAssumption(tx, c)
+	}
+	tx.Put(c, true)
+}
+
+// assumesStepDown reports whether the expiry of the primary's lease alone allows a failover.
+func assumesStepDown(c *cluster.Cluster) bool {
+	return c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry
+}
+
+// addsFailsafeMember reports whether a change of /failsafe lists a member that was not listed before.
+func addsFailsafeMember(ev *kv.Event) bool {
+	var old, next eligibility.Cluster
+	if ev.Prev != nil {
+		old.SetKey("failsafe", ev.Prev.Value)
+	}
+	next.SetKey("failsafe", ev.KV.Value)
+	for member := range next.Failsafe {
+		if !old.Failsafe[member] {
+			return true
+		}
+	}
+	return false
+}
+
+// suspendAssumption prevents a failover on lease expiry alone, until the primary has confirmed the
+// current entry by a later renewal. A primary whose leader key is already deleted cannot do that, so
+// the assumption about it ends. The cluster must come from Tx.CopyCluster.
+func suspendAssumption(tx cluster.Tx, c *cluster.Cluster) {
+	editState(c).FailsafeChange = &UnconfirmedChange{Index: tx.Entry.Index, Since: tx.State.Now}
+	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
+		next := *former.Succession
+		next.AssumedAt = 0
+		c.EditFormerPrimary(former.Host, func(f *cluster.FormerPrimary) { f.Succession = &next })
+	}
+}
