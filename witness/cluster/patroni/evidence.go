@@ -34,7 +34,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceStatus {
 	status := cluster.EvidenceStatus{Kind: host.EvidenceAssumed}
 	switch {
-	case !assumesStepDown(c):
+	case c.Spec.OnUnconfirmedFencing != cluster.UnconfirmedLeaseExpiry:
 		status.Reason = "lease expiry alone does not allow a failover, because `on_unconfirmed_fencing` is set to " +
 			"`block`"
 		status.NextSteps = []api.Remedy{
@@ -46,7 +46,7 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 			"expires"
 	case StateOf(c).FailsafeChange != nil:
 		status.Reason = fmt.Sprintf("%s may keep running in failsafe mode after its lease expires. "+
-			"Patroni's failsafe settings or members have changed, and the primary has not yet confirmed that by "+
+			"Patroni's failsafe settings or members have changed, and the primary has not confirmed the change by "+
 			"renewing its lease",
 			c.Primary)
 	default:
@@ -162,7 +162,7 @@ func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) 
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
-	if old.Settings.Failsafe && !next.Settings.Failsafe && assumesStepDown(c) {
+	if old.Settings.Failsafe && !next.Settings.Failsafe {
 		suspendAssumption(tx, c)
 	}
 	if checkSyncSettings(next.Settings) != nil {

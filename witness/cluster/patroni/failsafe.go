@@ -13,29 +13,19 @@ import (
 
 // applyFailsafeKey suspends the evidence that depends on the primary's copy of /failsafe.
 func applyFailsafeKey(tx cluster.Tx, name string, ev *kv.Event) {
-	stored := tx.State.Cluster(name)
-	hasWatchdog := StateOf(stored).Watchdog != nil
-	affectsAssumption := assumesStepDown(stored) && addsFailsafeMember(ev)
-	if !hasWatchdog && !affectsAssumption {
-		return
-	}
 	c := tx.CopyCluster(name)
-	if hasWatchdog {
+	if StateOf(c).Watchdog != nil {
 		resetWatchdog(c)
 	}
-	if affectsAssumption {
+	if !onlyRemovesMembers(ev) {
 		suspendAssumption(tx, c)
 	}
 	tx.Put(c, true)
 }
 
-// assumesStepDown reports whether the expiry of the primary's lease alone allows a failover.
-func assumesStepDown(c *cluster.Cluster) bool {
-	return c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry
-}
-
-// addsFailsafeMember reports whether a change of /failsafe lists a member that was not listed before.
-func addsFailsafeMember(ev *kv.Event) bool {
+// onlyRemovesMembers reports whether a change of /failsafe removes a member and adds none. It is false
+// for a repeated write, which shows that the primary still has its old copy.
+func onlyRemovesMembers(ev *kv.Event) bool {
 	var old, next eligibility.Cluster
 	if ev.Prev != nil {
 		old.SetKey("failsafe", ev.Prev.Value)
@@ -43,15 +33,15 @@ func addsFailsafeMember(ev *kv.Event) bool {
 	next.SetKey("failsafe", ev.KV.Value)
 	for member := range next.Failsafe {
 		if !old.Failsafe[member] {
-			return true
+			return false
 		}
 	}
-	return false
+	return len(next.Failsafe) < len(old.Failsafe)
 }
 
 // suspendAssumption prevents a failover on lease expiry alone, until the primary has confirmed the
 // current entry by a later renewal. A primary whose leader key is already deleted cannot do that, so
-// the assumption about it ends. The cluster must come from Tx.CopyCluster.
+// lease expiry no longer counts as evidence for it. The cluster must come from Tx.CopyCluster.
 func suspendAssumption(tx cluster.Tx, c *cluster.Cluster) {
 	editState(c).FailsafeChange = &UnconfirmedChange{Index: tx.Entry.Index, Since: tx.State.Now}
 	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {

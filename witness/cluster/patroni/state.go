@@ -22,8 +22,9 @@ type State struct {
 	// when the epoch is no longer FailsafeEpoch.
 	FailsafeAt    entry.Time `json:"failsafe_at,omitempty"`
 	FailsafeEpoch uint64     `json:"failsafe_epoch,omitempty"`
-	// FailsafeChange is set until the primary has confirmed a new member of /failsafe, or the end of
-	// failsafe_mode. It is recorded only with "on_unconfirmed_fencing: lease-expiry".
+	// FailsafeChange is set until the primary has confirmed a new member of /failsafe, or that
+	// failsafe_mode was turned off. Only "on_unconfirmed_fencing: lease-expiry" needs it, but it is
+	// always recorded, because an operator can choose that setting during an outage.
 	FailsafeChange *UnconfirmedChange `json:"failsafe_change,omitempty"`
 	// StaleSyncRevision is the last revision at which the /sync key may have named a standby that
 	// the primary does not wait for. Only a later version of the key is evidence.

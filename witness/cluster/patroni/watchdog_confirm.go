@@ -48,7 +48,8 @@ type UnconfirmedChange struct {
 	Since entry.Time `json:"since"`
 }
 
-// NextUnconfirmedChange returns a change that a live primary still has to confirm, or nil.
+// NextUnconfirmedChange returns a change that a live primary still has to confirm, or nil. A change
+// of the watchdog comes first.
 func NextUnconfirmedChange(c *cluster.Cluster) *UnconfirmedChange {
 	if c.LacksLivePrimary() {
 		return nil
