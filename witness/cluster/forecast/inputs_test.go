@@ -66,6 +66,8 @@ func TestFailsafeCallPreventsReuse(t *testing.T) {
 				memlog.PutDemoKey("config", `{"failsafe_mode":true}`, 0),
 				memlog.PutDemoKey("failsafe", `{"pg1":"","pg2":"","pg3":""}`, 0))
 			passTime(l, time.Minute)
+			change := patroni.NextUnconfirmedChange(l.DemoCluster())
+			l.MustApply(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: "demo", Index: change.Index}}})
 			l.MustApply(cluster.MemberProbe{
 				Witness: "w1",
 				Cluster: "demo",

@@ -49,6 +49,9 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 			"Patroni's failsafe settings or members have changed, and the primary has not confirmed the change by "+
 			"renewing its lease",
 			c.Primary)
+	case StateOf(c).Failsafe && len(readKeys(s, c, "failsafe").Failsafe) < 2:
+		status.Reason = c.Primary + " may keep running in failsafe mode after its lease expires. " +
+			"Patroni's /failsafe key lists no standby yet"
 	default:
 		status.Available = true
 		status.Reason = fmt.Sprintf("%s is assumed to step down before its lease expires. "+
