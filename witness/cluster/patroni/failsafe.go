@@ -14,10 +14,12 @@ import (
 // applyFailsafeKey suspends the evidence that depends on the primary's copy of /failsafe.
 func applyFailsafeKey(tx cluster.Tx, name string, ev *kv.Event) {
 	c := tx.CopyCluster(name)
-	if StateOf(c).Watchdog != nil {
+	mayAddMembers := !onlyRemovesMembers(ev)
+	// After the leader key is deleted, Watchdog is nil, but a successor may still rely on the watchdog.
+	if mayAddMembers || StateOf(c).Watchdog != nil {
 		resetWatchdog(c)
 	}
-	if !onlyRemovesMembers(ev) {
+	if mayAddMembers {
 		suspendAssumption(tx, c)
 	}
 	tx.Put(c, true)
@@ -39,8 +41,8 @@ func onlyRemovesMembers(ev *kv.Event) bool {
 	return len(next.Failsafe) < len(old.Failsafe)
 }
 
-// suspendAssumption prevents a failover on lease expiry alone, until the primary has confirmed the
-// current entry by a later renewal. A primary whose leader key is already deleted cannot do that, so
+// suspendAssumption prevents a failover on lease expiry alone, until the primary has confirmed this
+// change by a later renewal. A primary whose leader key is already deleted cannot do that, so
 // lease expiry no longer counts as evidence for it. The cluster must come from Tx.CopyCluster.
 func suspendAssumption(tx cluster.Tx, c *cluster.Cluster) {
 	editState(c).FailsafeChange = &UnconfirmedChange{Index: tx.Entry.Index, Since: tx.State.Now}
