@@ -154,6 +154,9 @@ type ActionResult struct {
 	// SlowOffTimeout is set if a power-off is unconfirmed because a device needs more time than one
 	// attempt has. It is the total time that the device may take.
 	SlowOffTimeout time.Duration `json:"slow_timeout,omitempty"`
+	// TestTime is the part of a power-off that was spent on testing a new device, and that the next
+	// failover will not need. It is left out of the duration from which failovers are predicted.
+	TestTime time.Duration `json:"test_time,omitempty"`
 }
 
 // CommandName returns the name of the command in the Raft log.

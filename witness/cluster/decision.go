@@ -288,6 +288,9 @@ func (tx Tx) applyActionResult(result ActionResult) {
 		}
 	}
 	if act.Kind == ActionFenceOff {
+		if tx.State.targetsFailedHost(act) {
+			result.TestTime = 0 // The device remains untested, so the next power-off waits just as long.
+		}
 		// This comes after the checks, because what an attempt reveals about a device must not
 		// count for that same attempt.
 		tx.RecordFenceAttempt(act.Host, result.Executor, tx.State.observationsToRecord(act, result.Paths))
@@ -377,7 +380,7 @@ func (tx Tx) closeAction(old *Action, result ActionResult, reason message.Messag
 	case act.Kind == ActionFenceOff && act.Outcome == OutcomeConfirmed:
 		// The duration of a storage fence says nothing about the other devices of the host.
 		if act.EvidenceKind.ConfirmsPowerOff() || tx.State.HostSpec(act.Host).HasOnlyStorageDevice(tx.State.Config) {
-			tx.RecordPowerOffDuration(act.Host, act.EndedAt.Sub(act.PlannedAt))
+			tx.RecordPowerOffDuration(act.Host, max(act.EndedAt.Sub(act.PlannedAt)-result.TestTime, 0))
 		}
 		tx.markFenced(act.Host, Release{
 			Evidence:     act.EvidenceKind,

@@ -113,7 +113,8 @@ type HostState struct {
 	PowerOffTimes []entry.Time `json:"offs,omitempty"`
 
 	FencePaths []FencePath `json:"paths,omitempty"` // FencePaths is sorted by device and witness.
-	// PowerOffDurations holds how long the most recent confirmed power-offs took.
+	// PowerOffDurations holds how long the most recent confirmed power-offs took, without the time
+	// for the first test of a device.
 	PowerOffDurations []time.Duration `json:"took,omitempty"`
 
 	Trust []DeviceTrust `json:"trust,omitempty"` // Trust is sorted by device.

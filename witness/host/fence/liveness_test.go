@@ -297,3 +297,35 @@ func TestOnlyAnOperatorsPowerOffWaitsForTheSignOfLifeThatTestsTheDevice(t *testi
 		})
 	}
 }
+
+// slowlyRenewingHost is a quietHost that also renews a lease every few seconds.
+type slowlyRenewingHost struct{ quietHost }
+
+func (h slowlyRenewingHost) AwaitRenewal(ctx context.Context, host string, since time.Time) string {
+	return renewingHost{h.runs}.AwaitRenewal(ctx, host, since)
+}
+
+func TestPowerOffWithoutItsTestTimePredictsTheNextOne(t *testing.T) {
+	for _, passesTest := range []bool{true, false} {
+		memlog.RunInVirtualTime(t, func(t *testing.T, c *memlog.Node) {
+			run := func(request uint64) (total, testTime time.Duration) {
+				b := &bmc{state: fencing.PowerOn}
+				f := newFencer(b)
+				responds := func() bool { return passesTest && b.isHostRunning() }
+				f.Liveness = slowlyRenewingHost{quietHost{distantHost{runs: responds}}}
+				began := time.Now()
+				action := &cluster.Action{Kind: cluster.ActionFenceOff, Host: "h1", Request: request}
+				result := f.Execute(t.Context(), c.State(), action, nil)
+				c.Must(t, host.Observe{Witness: "w1", Items: result.Paths})
+				return time.Since(began), result.TestTime
+			}
+			request := cluster.Request{Kind: cluster.RequestReboot, Host: "h1", By: "anna", Reason: "a test"}
+			c.Must(t, cluster.RequestCmd{Request: request})
+			first, testTime := run(c.State().Index)
+			next, _ := run(0)
+			if predicted := first - testTime; (predicted - next).Abs() > next/4 {
+				t.Errorf("test passed: %v. The next power-off took %s, want about %s", passesTest, next, predicted)
+			}
+		})
+	}
+}

@@ -154,6 +154,7 @@ func (f *Fencer) Execute(
 	isPowerOff := action.Kind == cluster.ActionFenceOff && out.EvidenceKind != host.EvidenceStorage
 	if isPowerOff && res.Outcome == fencing.Confirmed {
 		watch.verifyPowerOff(ctx, s, spec, &res, &out)
+		out.TestTime = watch.testTime
 	}
 	if note := describeHypervisorCommands(s.Config, spec, res.Evidence.Devices); note != "" {
 		out.Reason = strings.TrimSuffix(out.Reason, ".") + ". " + note
@@ -229,6 +230,8 @@ type livenessWatch struct {
 	// wasOnEarlier lists the devices that reported On while the host was alive, in an earlier attempt
 	// of the same action.
 	wasOnEarlier []string
+	// testTime is the time spent on waits that the next failover will not need.
+	testTime time.Duration
 }
 
 // livenessResult tells whether a host gave a sign of life, and how long that took.
@@ -269,8 +272,10 @@ func (f *Fencer) startLivenessWatch(ctx context.Context, s *witness.State, spec 
 // wait, because that would delay a failover.
 func (w *livenessWatch) awaitInitialCheck() {
 	if w.initial != nil {
+		began := time.Now()
 		result := <-w.initial
 		w.initial <- result
+		w.testTime += time.Since(began)
 	}
 }
 
@@ -297,6 +302,7 @@ func (w *livenessWatch) verifyPowerOff(
 	if len(reportedOn) == len(confirming) || skippedLinger(res) {
 		window = shortLivenessWindow
 	}
+	endIfTested := time.Now().Add(window)
 	var initial livenessResult
 	if w.initial != nil && len(reportedOn) > 0 {
 		initial = <-w.initial
@@ -327,9 +333,10 @@ func (w *livenessWatch) verifyPowerOff(
 	sign = recheckAfterHoldUp(ctx, w.liveness, spec.Name, sign, res.Evidence.ConfirmedSince)
 	// Only an untested device waits for the next lease renewal, or fast failover would gain
 	// nothing.
-	isUntested := slices.ContainsFunc(confirming, func(device string) bool {
-		return !s.DeviceTrust(spec.Name, device).FollowsHost
+	untested := slices.DeleteFunc(slices.Clone(confirming), func(device string) bool {
+		return s.DeviceTrust(spec.Name, device).FollowsHost
 	})
+	isUntested := len(untested) > 0
 	if sign == "" && isUntested {
 		sign = awaitRenewalAfterOff(ctx, w.liveness, spec.Name, res.Evidence.ConfirmedSince)
 	}
@@ -361,6 +368,11 @@ func (w *livenessWatch) verifyPowerOff(
 			out.Paths = append(out.Paths, host.Observation{
 				Host: spec.Name, Kind: host.SignalPower, Device: device, FollowsHost: true,
 			})
+			untested = slices.DeleteFunc(untested, func(name string) bool { return name == device })
+		}
+		// If a device remains untested, the next power-off waits just as long.
+		if isUntested && len(untested) == 0 {
+			w.testTime += max(time.Since(endIfTested), 0)
 		}
 	}
 }
