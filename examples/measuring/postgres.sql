@@ -5,9 +5,9 @@ CREATE TABLE quorate.marker (witness text PRIMARY KEY, n bigint NOT NULL, timeli
 GRANT SELECT, INSERT, UPDATE ON quorate.marker TO quorate;
 
 -- Lists the replicas. The role pg_monitor would also reveal the queries of all users.
-CREATE FUNCTION quorate.senders() RETURNS TABLE (name text, state text, sync text, flushed numeric)
+CREATE FUNCTION quorate.senders() RETURNS TABLE (name text, state text, sync text, sent numeric, flushed numeric)
   LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-  AS $$ SELECT application_name, state, sync_state, flush_lsn - '0/0' FROM pg_stat_replication $$;
+  AS $$ SELECT application_name, state, sync_state, sent_lsn - '0/0', flush_lsn - '0/0' FROM pg_stat_replication $$;
 
 -- Reads the history file of a timeline. It cannot read other files.
 CREATE FUNCTION quorate.history(timeline int) RETURNS text

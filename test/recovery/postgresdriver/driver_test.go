@@ -5,8 +5,10 @@ package postgresdriver
 import (
 	"context"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -120,6 +122,76 @@ func TestDivergedTimelines(t *testing.T) {
 		s.startAsStandbyOf(pg2)
 	}
 	g.expectVerify("rejoin", "", "all replicas follow pg2. Each replica has the same timeline history")
+}
+
+// TestDivergedStandbyIsRejectedWhileItReconnects checks a standby that has diverged within one WAL
+// segment. At each of its retries, the primary briefly lists it as streaming beyond the branch point.
+func TestDivergedStandbyIsRejectedWhileItReconnects(t *testing.T) {
+	if !lab.IsFullRun() {
+		t.Skip("this test takes a minute. Set QUORATE_FULL=1 to run it")
+	}
+	g := newGroup(t, 2, nil)
+	pg1, pg2 := g.servers[0], g.servers[1]
+	g.promoteServer(recovery.StepFailover, pg2)
+	pg1.runSQL("INSERT INTO orders VALUES (101)")
+	pg1.runScript("pg_ctl -w -t 120 stop; echo 'wal_retrieve_retry_interval = 1ms' >>data/postgresql.conf")
+	pg1.startAsStandbyOf(pg2)
+	g.expectCheck("pg1", "standby.eligible", "it diverged")
+	for range 100 {
+		outcome := g.driver.RunStep(t.Context(), failoverCheck("pg1"))
+		if findings := fmt.Sprint(outcome.Findings); strings.Contains(findings, "pg1 has not diverged") {
+			t.Fatal(findings)
+		}
+	}
+}
+
+// failoverCheck returns the input of a step that checks the target of a failover.
+func failoverCheck(target string) recovery.StepInput {
+	return recovery.StepInput{
+		Execution: 1,
+		Mode:      recovery.ModeFailover,
+		Step:      recovery.StepSpec{Kind: recovery.StepCheck},
+		Remaining: time.Minute,
+		Target:    recovery.MemberLocation{Member: target},
+	}
+}
+
+// TestStandbyThatStartsDuringACheckHasNotDiverged starts the former primary as a standby between the
+// driver's queries to the two servers. The standby replays WAL of the new timeline, but still reports
+// the old one, and the primary's first response does not list it.
+func TestStandbyThatStartsDuringACheckHasNotDiverged(t *testing.T) {
+	g := newGroup(t, 2, shortTimeout)
+	pg1, pg2 := g.servers[0], g.servers[1]
+	// A test write would reveal the new timeline.
+	g.stopDriver()
+	pg1.runScript("pg_ctl -w -t 120 stop")
+	g.promoteServer(recovery.StepSwitchover, pg2)
+
+	primaryQueried, standbyStarted := make(chan struct{}), make(chan struct{})
+	notify := sync.OnceFunc(func() { close(primaryQueried) })
+	g.dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		if strings.HasPrefix(address, pg1.IP()+":") {
+			notify()
+			select {
+			case <-standbyStarted:
+			case <-ctx.Done():
+			}
+		}
+		return g.client.DialContext(ctx, network, address)
+	}
+	driver := must.Get(g.openDriver(map[string]string{"timeout": "1m"}))(t)
+	ctx, cancel := context.WithTimeout(t.Context(), lab.DefaultTimeout)
+	defer cancel()
+	outcome := make(chan recovery.Outcome, 1)
+	go func() {
+		defer notify()
+		outcome <- driver.RunStep(ctx, failoverCheck("pg1"))
+	}()
+	<-primaryQueried
+	pg1.startAsStandbyOf(pg2)
+	pg2.waitUntilTrue("SELECT replay_lsn = pg_current_wal_flush_lsn() FROM pg_stat_replication")
+	close(standbyStarted)
+	must.Contain(t, fmt.Sprint((<-outcome).Findings), "pg1 has not diverged")
 }
 
 // TestRowCountsAndChecksums switches over and back, and checks that each switchover has its own

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -105,6 +106,10 @@ type group struct {
 	client  *lab.Host
 	servers []*server
 	driver  *postgres.Driver
+	// dial is used by the drivers that openDriver returns.
+	dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// stopDriver ends the test writes.
+	stopDriver func()
 	// state is what the driver sees: the state of the Raft log, with the execution added.
 	state     atomic.Pointer[witness.State]
 	execution recovery.Execution
@@ -121,6 +126,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 	t.Parallel()
 	g := &group{Node: memlog.New(), t: t, lab: lab.Open(t)}
 	g.client = g.lab.AddHost(t, "w1", 11)
+	g.dial = g.client.DialContext
 	cfg := witness.Config{
 		Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: patroni.Name, Fencing: cluster.FencingNone}},
 	}
@@ -154,7 +160,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 	}
 	g.publishState()
 	g.driver = must.Get(g.openDriver(settings))(t)
-	must.Run(t, func(ctx context.Context) error { g.driver.Run(ctx); return nil })
+	g.stopDriver = must.Run(t, func(ctx context.Context) error { g.driver.Run(ctx); return nil })
 	lab.WaitFor(t, lab.DefaultTimeout, "all standbys in step", func() bool {
 		all := g.driver.StandbyLags()
 		for _, s := range all {
@@ -172,8 +178,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 func (g *group) openDriver(settings map[string]string) (*postgres.Driver, error) {
 	all := map[string]string{"password": "change me", "database": "postgres", "interval": "200ms"}
 	maps.Copy(all, settings)
-	return postgres.Open(synthetic.Env{Node: g, Dial: g.client.DialContext}, &recovery.EndpointSpec{Cluster: "demo"},
-		all)
+	return postgres.Open(synthetic.Env{Node: g, Dial: g.dial}, &recovery.EndpointSpec{Cluster: "demo"}, all)
 }
 
 // publishState makes the current Raft log state and the current execution visible to the driver.

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -89,8 +90,13 @@ func hasJustFollowed(s, primary *server, branch timelineEnd) bool {
 		return false
 	}
 	// This is the standby's row in the primary's pg_stat_replication.
-	connection := primary.senderFor(s.Member)
-	return connection != nil && connection.State != "startup" && connection.Flushed > branch.Position
+	connection := cmp.Or(s.laterSender, primary.senderFor(s.Member))
+	if connection == nil || connection.State == "startup" {
+		return false
+	}
+	// At each retry, PostgreSQL 15 briefly lists a diverged standby as streaming, with that standby's
+	// own position as flushed. See findings/postgres-diverged-standby-streams.sh.
+	return min(connection.Sent, connection.Flushed) > branch.Position
 }
 
 // findPromotionPoint returns the WAL position at which the history of the current primary left the

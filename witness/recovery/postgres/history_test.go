@@ -20,7 +20,10 @@ func TestFork(t *testing.T) {
 		Timeline: 3,
 		History:  timeline3History,
 		Position: 1<<32 + 0x50,
-		Senders:  []sender{{Name: "pg2", State: "streaming", Flushed: 1<<32 + 8}},
+		Senders: []sender{
+			{Name: "pg2", State: "streaming", Sent: 1<<32 + 8, Flushed: 1<<32 + 8},
+			{Name: "pg3", State: "streaming", Sent: 1 << 32, Flushed: 1<<32 + 8},
+		},
 	}
 	for _, c := range []struct {
 		standby server
@@ -32,6 +35,8 @@ func TestFork(t *testing.T) {
 		{server{Timeline: 2, History: timeline2History, Replayed: 0x200}, ""},
 		// It has only just followed the primary.
 		{server{Member: "pg2", Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8}, ""},
+		// It has WAL that the primary has not sent.
+		{server{Member: "pg3", Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8}, "it diverged"},
 		{
 			server{Timeline: 1, Replayed: 0x110},
 			"position 0/100 on timeline 1. It went on to position 0/110 on timeline 1, with 16 bytes",

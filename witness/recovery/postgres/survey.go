@@ -36,13 +36,17 @@ type server struct {
 	Restores bool // Restores is true if the server has a restore_command.
 	Senders  []sender
 	Slots    []slot
+
+	// laterSender is a standby's row in the primary's pg_stat_replication, read after this status. It
+	// is set only if the standby appeared to have diverged.
+	laterSender *sender
 }
 
 // sender is a row of pg_stat_replication. The lag columns are omitted, because they stop changing
 // when the standby freezes.
 type sender struct {
 	Name, State, Sync string
-	Flushed           uint64
+	Sent, Flushed     uint64
 }
 
 // slot is a logical replication slot. The last three fields are zero before PostgreSQL 17.
@@ -162,9 +166,26 @@ func (s *sessions) surveyMembers(ctx context.Context) *survey {
 		}
 	}
 	group.Wait()
+	if v.primaryAlive {
+		s.recheckDivergedStandbys(ctx, v)
+	}
 	v.attempts, _ = s.client.Attempts()
 	v.at = s.client.Now()
 	return v
+}
+
+// recheckDivergedStandbys queries the primary again if a standby appears to have diverged. The standby
+// may have started to stream after the first query. See hasJustFollowed.
+func (s *sessions) recheckDivergedStandbys(ctx context.Context, v *survey) {
+	queryPrimary := sync.OnceValue(func() *server { return s.queryStatus(ctx, v.primary.Member) })
+	for _, other := range v.others {
+		if other.Err != nil || !other.Standby || checkNotDiverged(other, v.primary) == nil {
+			continue
+		}
+		if later := queryPrimary(); later.Err == nil && !later.Standby && later.Timeline == v.primary.Timeline {
+			other.laterSender = later.senderFor(other.Member)
+		}
+	}
 }
 
 // keepEpochs is the number of past epochs for which the last status of the primary is kept. A
@@ -211,7 +232,7 @@ func (d *Driver) pollMembers(ctx context.Context) {
 func (d *Driver) recentSurvey() *survey {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	maxAge := d.client.Interval + 2*d.client.Timeout + synthetic.FastInterval
+	maxAge := d.client.Interval + 3*d.client.Timeout + synthetic.FastInterval
 	if d.lastSurvey == nil || d.client.Now()-d.lastSurvey.at > maxAge {
 		return nil
 	}
