@@ -10,6 +10,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -72,6 +73,7 @@ func TestProxyLayouts(t *testing.T) {
 	first, second := r.cluster.Members[0], r.cluster.Members[1]
 	r.cluster.Exec(t, "CREATE ROLE quorate LOGIN PASSWORD 'hush'")
 	r.checkSlowLogins(t, first)
+	r.checkParallelProbes(t, first)
 	balancer := r.openHAProxy(t, 9999, "slow, name")
 	for i := range 3 {
 		r.startPooler(t, r.app, fmt.Sprint("shared", i), sharedPort, behindHAProxy, "so_reuseport = 1\n")
@@ -253,4 +255,44 @@ func (r *testEnv) checkSlowLogins(t *testing.T, primary *patroni.Member) {
 	settings := map[string]string{"address": r.appAddress(poolPort), "password": "hush", "database": "behind"}
 	driver := must.Get(pgbouncer.Open(dial, settings))(t)
 	expectStep(t, driver, r.stepInput(actionCheck, primary), true, "is ready to pause clients")
+}
+
+// observedConn calls beforeWrite with the data of each write.
+type observedConn struct {
+	net.Conn
+	beforeWrite func(data []byte)
+}
+
+func (c observedConn) Write(data []byte) (int, error) {
+	c.beforeWrite(data)
+	return c.Conn.Write(data)
+}
+
+// checkParallelProbes checks that the end of a drain tests the databases at the same time. Otherwise
+// each further database would add the duration of its test to the reported RTO.
+func (r *testEnv) checkParallelProbes(t *testing.T, primary *patroni.Member) {
+	meeting := make(chan struct{})
+	var overlapped atomic.Bool
+	awaitOtherProbe := func(data []byte) {
+		if overlapped.Load() || !bytes.Contains(data, []byte("pg_is_in_recovery")) {
+			return
+		}
+		select {
+		case meeting <- struct{}{}:
+		case <-meeting:
+			overlapped.Store(true)
+		case <-time.After(10 * time.Second):
+		}
+	}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := r.Client.DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return observedConn{conn, awaitOtherProbe}, nil
+	}
+	settings := map[string]string{"address": r.appAddress(poolPort), "password": "hush", "database": "behind, named"}
+	driver := must.Get(pgbouncer.Open(dial, settings))(t)
+	expectStep(t, driver, r.stepInput(recovery.DrainEnd, primary), true, "sends clients to")
+	must.Equal(t, overlapped.Load(), true, "the test queries overlapped")
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/witness/recovery/drain"
@@ -29,6 +30,15 @@ type console struct {
 	application string // application is the application_name, which is unique to the session.
 	localPort   string
 	remoteHost  string // remoteHost is the IP address of the pooler.
+	// mu lets several goroutines share the session through queryRows and IsClosed.
+	mu sync.Mutex
+}
+
+// IsClosed reports whether the session has ended.
+func (c *console) IsClosed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.Conn.IsClosed()
 }
 
 // row is one line of a SHOW command, by column name. New versions add columns in the middle.
@@ -97,6 +107,8 @@ func isLoginRejected(e *pgclient.Error) bool {
 // interrupt the command, because that would close a session that may be needed to end a pause.
 func (c *console) queryRows(ctx context.Context, command string, keep func(row) bool) (rows []row, err error) {
 	const maxRows = 20_000
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
 	defer cancel()
 	err = c.Scan(ctx, command, func(columns, values []string) error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/options"
+	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery/drain"
 	"github.com/quorate/quorate/witness/recovery/pgclient"
@@ -236,8 +237,7 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 	}
 	j.step.RecordEffect() // Without a test client, this is a lower bound for the end of the outage.
 	text := "sends clients to " + j.step.Primary.Member
-	for _, db := range databases {
-		err := j.confirmDatabase(ctx, db)
+	for _, err := range j.confirmInParallel(ctx, databases) {
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
 			text = fmt.Sprintf("has resumed its clients. Their route is unconfirmed, because %v. "+
@@ -248,9 +248,33 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 		if err != nil {
 			return "", err
 		}
-		j.step.RecordEffect()
 	}
 	return text, nil
+}
+
+// maxParallelProbes is low, because PgBouncer verifies the passwords of all logins in one thread.
+const maxParallelProbes = 4
+
+// confirmInParallel returns the result of confirmDatabase for each database. The reported RTO ends
+// with the last confirmation, so one database should not wait for another.
+func (j *job) confirmInParallel(ctx context.Context, databases []row) []error {
+	errs := make([]error, len(databases))
+	slots := make(chan struct{}, maxParallelProbes)
+	var group panics.Group
+	for i, db := range databases {
+		slots <- struct{}{}
+		group.Go(func() {
+			defer func() { <-slots }()
+			if errs[i] = ctx.Err(); errs[i] != nil {
+				return
+			}
+			if errs[i] = j.confirmDatabase(ctx, db); errs[i] == nil {
+				j.step.RecordEffect()
+			}
+		})
+	}
+	group.Wait()
+	return errs
 }
 
 // shortenLoginRetry lowers server_login_retry, which is 15 s by default, and returns a function

@@ -130,9 +130,15 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 	ctx, cancel := context.WithTimeout(ctx, 5*c.Timeout+time.Second)
 	defer cancel()
 	began := c.Now()
+	needsSteadyWrites := input.DryRun == nil
 	for {
 		attempts, err := c.Attempts()
 		if endsWithTwoConfirmed(attempts) && (attempts[len(attempts)-2].Started > began || input.DryRun != nil) {
+			if needsSteadyWrites {
+				c.awaitSteadyWrites(ctx)
+				needsSteadyWrites = false
+				continue // Writes may have failed in the meantime.
+			}
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.Yes,
@@ -148,6 +154,25 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 					"Error: %v",
 					c.Node.Name(), c.DescribeTarget(), cmp.Or(err, errNotReady)),
 			}
+		}
+	}
+}
+
+// maxSteadyWait limits awaitSteadyWrites, because a slow primary must not prevent a switchover.
+const maxSteadyWait = 3 * time.Second
+
+// awaitSteadyWrites waits until enough writes have succeeded since the last slow or failed one.
+// Otherwise [Measure] would add that write to the outage of a switchover that starts now.
+func (c *Client) awaitSteadyWrites(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maxSteadyWait)
+	defer cancel()
+	for {
+		attempts, _ := c.Attempts()
+		recent := attempts[max(len(attempts)-steadyWrites, 0):]
+		confirmed, outageBefore := confirmedAttempts(recent)
+		isSteady := len(confirmed) == len(recent) && !slices.Contains(outageBefore, true)
+		if isSteady || !SleepFastInterval(ctx) {
+			return
 		}
 	}
 }
