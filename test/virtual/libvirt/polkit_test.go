@@ -38,7 +38,7 @@ func TestLeastPrivilegeRole(t *testing.T) {
 	denied := e.SSHSettings(t, other.UUID)
 	bootID := other.BootID(t)
 	must.Contain(t, fmt.Sprint(e.checkReadiness(t, denied).Unverified),
-		"were not verified", "org.libvirt.api.domain.stop", "for the VM web1")
+		"were not verified", "`stop`, `start` and `hibernate` (org.libvirt.api.domain.*) for the VM web1")
 	result := fencing.Off(t.Context(), e.openHost(t, denied), fencing.Timing{})
 	must.Contain(t, result.Reason, "was not powered off", "the account lacks a privilege",
 		"org.libvirt.api.domain.stop for the VM web1")
