@@ -35,6 +35,10 @@ const patroniPIDFile = "/tmp/patroni.pid"
 //
 // Patroni takes over a PostgreSQL that already runs as the primary. Patroni itself would start an
 // existing database as a standby, which the witnesses do not promote in a new cluster.
+//
+// Patroni 3.0 ignores a running PostgreSQL if the start time in postmaster.pid differs from that of the
+// process by more than 3 s. A slow guest needs longer than that to load the program. The script therefore
+// sets the time to 0, which Patroni does not compare.
 const bootScript = `
 mount -t proc proc /proc
 mount -t devtmpfs dev /dev
@@ -48,6 +52,7 @@ cd %[2]s
 chown postgres .
 as_postgres="setpriv --reuid postgres --regid postgres --clear-groups env LANG=C.UTF-8"
 $as_postgres %[3]s/pg_ctl start --timeout 600 -D %[2]s/data -o "-F -h %[1]s -k %[2]s/sock -N 50 -B 32MB"
+$as_postgres sed -i '3s/./0/g' data/postmaster.pid
 $as_postgres python3 /usr/bin/patroni patroni.yml &
 echo $! >` + patroniPIDFile + `
 wait
