@@ -4,6 +4,7 @@ package patronistack
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -141,6 +142,14 @@ func TestAdoptionFailures(t *testing.T) {
 		addDropIn(t, "patroni", "ExecStopPost=/usr/bin/pg_ctlcluster 15 main stop")
 		addDropIn(t, "haproxy", "[Unit]\nPartOf=patroni.service")
 		expectFailure(t, primary, "--check", "runs pg_ctl", "would restart haproxy.service too")
+	})
+	t.Run("Patroni would not recognize PostgreSQL", func(t *testing.T) {
+		// This has the same effect as a clock step after the start of PostgreSQL.
+		const shiftStartTime = `file=/proc/$(pgrep -o -x postgres)/cwd/postmaster.pid
+			sed -i "3s/.*/$(($(sed -n 3p $file) + %d))/" $file`
+		runShell(t, primary.Host, fmt.Sprintf(shiftStartTime, 10))
+		defer runShell(t, primary.Host, fmt.Sprintf(shiftStartTime, -10))
+		expectFailure(t, primary, "--check", "would not recognize the running PostgreSQL")
 	})
 	t.Run("warnings", func(t *testing.T) {
 		addDropIn(t, "patroni", "[Unit]\nPartOf=etcd.service")

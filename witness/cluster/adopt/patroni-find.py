@@ -282,7 +282,32 @@ def service_errors(member, no_restart):
                       % (", ".join(variables), member.path))
     if member.unit and member.program.pid:
         errors += restart_errors(member.unit)
-    return errors
+    return errors + start_time_errors(member)
+
+
+def start_time_errors(member):
+    """Returns an error if a new Patroni process would not recognize the running PostgreSQL.
+
+    Patroni requires the start time in postmaster.pid to be within 3 s of the start time of the
+    process (patroni/postgresql/postmaster.py). Linux derives the latter from the current clock, so a
+    clock step changes it. A running Patroni does not repeat the comparison."""
+    data_dir = os.path.join(member.program.cwd, str(setting(member.config, "postgresql", "data_dir", "")))
+    try:
+        lines = read_text(os.path.join(data_dir, "postmaster.pid")).splitlines()
+        pid, recorded = int(lines[0]), int(lines[2])
+        if not os.path.samefile("/proc/%d/cwd" % pid, data_dir):
+            return []  # Another program has reused the process ID.
+        start_ticks = int(read_text("/proc/%d/stat" % pid).rpartition(")")[2].split()[19])  # See proc(5).
+    except (OSError, ValueError, IndexError):
+        return []  # PostgreSQL is not running.
+    boot_time = int(re.search(r"(?m)^btime (\d+)", read_text("/proc/stat")).group(1))
+    difference = abs(boot_time + start_ticks / os.sysconf("SC_CLK_TCK") - recorded)
+    if not recorded or difference <= 3:
+        return []
+    return ["after a restart, Patroni would not recognize the running PostgreSQL. The start time in postmaster.pid "
+            "differs from that of the process by %.1f s, probably because the clock was changed. Restart PostgreSQL "
+            "first with `patronictl -c %s restart %s %s`, which disconnects its clients"
+            % (difference, member.source, H["scope"], member.name)]
 
 
 def restart_errors(unit):
