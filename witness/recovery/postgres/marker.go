@@ -124,9 +124,9 @@ func annotateSetupError(err error) error {
 	return err
 }
 
-// isMissingObject reports whether err is PostgreSQL's error for a missing schema, table, function
-// or privilege.
+// isMissingObject reports whether err is PostgreSQL's error for a missing schema, table, column,
+// function or privilege.
 func isMissingObject(err error) bool {
 	var e *pgclient.Error
-	return errors.As(err, &e) && slices.Contains([]string{"3F000", "42P01", "42883", "42501"}, e.Code)
+	return errors.As(err, &e) && slices.Contains([]string{"3F000", "42P01", "42703", "42883", "42501"}, e.Code)
 }

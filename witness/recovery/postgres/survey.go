@@ -71,7 +71,7 @@ const statusSQL = `SELECT json_build_object('system', (SELECT system_identifier:
   'paused', CASE WHEN standby THEN pg_is_wal_replay_paused() END,
   'readonly', current_setting('default_transaction_read_only')::bool,
   'restores', current_setting('restore_command') <> '',
-  'senders', (SELECT json_agg(s) FROM quorate.senders() s),
+  'senders', (SELECT json_agg(s) FROM (SELECT name, state, sync, sent, flushed FROM quorate.senders()) s),
   'slots', (SELECT json_agg(s) FROM pg_replication_slots s WHERE slot_type = 'logical'))
 FROM pg_is_in_recovery() standby, LATERAL (SELECT CASE WHEN standby THEN greatest((SELECT max(timeline) FROM quorate.marker),
   (SELECT timeline_id FROM pg_control_checkpoint()), (SELECT min_recovery_end_timeline FROM pg_control_recovery()))

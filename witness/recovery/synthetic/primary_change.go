@@ -125,9 +125,9 @@ var errNotReady = errors.New("the check timed out before two attempts in a row h
 // WaitReady waits until two consecutive attempts that began after the call are confirmed. The
 // client is then running at the fast interval, so a primary change that follows is measured at that
 // resolution. A dry run also accepts earlier attempts. WaitReady returns a negative finding after
-// five attempt timeouts and one second.
+// five attempt timeouts and four seconds, which include the wait for steady writes.
 func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health.Finding {
-	ctx, cancel := context.WithTimeout(ctx, 5*c.Timeout+time.Second)
+	ctx, cancel := context.WithTimeout(ctx, 5*c.Timeout+time.Second+maxSteadyWait)
 	defer cancel()
 	began := c.Now()
 	needsSteadyWrites := input.DryRun == nil
