@@ -305,9 +305,10 @@ def start_time_errors(member):
     if not recorded or difference <= 3:
         return []
     return ["after a restart, Patroni would not recognize the running PostgreSQL. The start time in postmaster.pid "
-            "differs from that of the process by %.1f s, probably because the clock was changed. Restart PostgreSQL "
-            "first with `patronictl -c %s restart %s %s`, which disconnects its clients"
-            % (difference, member.source, H["scope"], member.name)]
+            "differs from that of the process by %.1f s, because the clock was changed or PostgreSQL started slowly. "
+            "First restart PostgreSQL, which disconnects its clients. If Patroni shows this member as running, use "
+            "`patronictl -c %s restart %s %s`. Otherwise run `pg_ctl restart -D %s` as the user %s"
+            % (difference, member.source, H["scope"], member.name, data_dir, member.user)]
 
 
 def restart_errors(unit):
