@@ -123,8 +123,8 @@ func handleArmed(sc *Scenario, in input) {
 	switch state := patroni.StateOf(sc.State().Cluster(ref.Cluster)); {
 	case state.Watchdog != nil:
 		ref.Index = state.Watchdog.Index
-	case state.FailsafeChange != nil:
-		ref.Index = state.FailsafeChange.Index
+	case state.DemotionChange != nil:
+		ref.Index = state.DemotionChange.Index
 	}
 	sc.apply(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{ref}})
 }

@@ -44,10 +44,10 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 	case c.Settings.Pause:
 		status.Reason = "the cluster is in maintenance mode, so Patroni does not stop the primary when its lease " +
 			"expires"
-	case StateOf(c).FailsafeChange != nil:
-		status.Reason = fmt.Sprintf("%s may keep running in failsafe mode after its lease expires. "+
-			"Patroni's failsafe settings or members have changed, and the primary has not confirmed the change by "+
-			"renewing its lease",
+	case StateOf(c).DemotionChange != nil:
+		status.Reason = fmt.Sprintf("%s may keep running after its lease expires. "+
+			"Patroni's maintenance mode, failsafe mode or list of failsafe members has changed. "+
+			"The primary has not confirmed the change by renewing its lease",
 			c.Primary)
 	case StateOf(c).Failsafe && len(readKeys(s, c, "failsafe").Failsafe) < 2:
 		status.Reason = c.Primary + " may keep running in failsafe mode after its lease expires. " +
@@ -165,7 +165,9 @@ func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) 
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
-	if old.Settings.Failsafe && !next.Settings.Failsafe {
+	// A primary that is still paused, or still in failsafe mode, does not demote itself.
+	leavesFailsafeMode := old.Settings.Failsafe && !next.Settings.Failsafe
+	if leavesFailsafeMode || old.Settings.Pause != next.Settings.Pause {
 		suspendAssumption(tx, c)
 	}
 	if checkSyncSettings(next.Settings) != nil {

@@ -45,7 +45,7 @@ func onlyRemovesMembers(ev *kv.Event) bool {
 // change by a later renewal. A primary whose leader key is already deleted cannot do that, so
 // lease expiry no longer counts as evidence for it. The cluster must come from Tx.CopyCluster.
 func suspendAssumption(tx cluster.Tx, c *cluster.Cluster) {
-	editState(c).FailsafeChange = &UnconfirmedChange{Index: tx.Entry.Index, Since: tx.State.Now}
+	editState(c).DemotionChange = &UnconfirmedChange{Index: tx.Entry.Index, Since: tx.State.Now}
 	if former := c.FormerPrimaryAwaitingSuccessor(); former != nil {
 		next := *former.Succession
 		next.AssumedAt = 0

@@ -22,10 +22,11 @@ type State struct {
 	// when the epoch is no longer FailsafeEpoch.
 	FailsafeAt    entry.Time `json:"failsafe_at,omitempty"`
 	FailsafeEpoch uint64     `json:"failsafe_epoch,omitempty"`
-	// FailsafeChange is set until the primary has confirmed a new member of /failsafe, or that
-	// failsafe_mode was turned off. Only "on_unconfirmed_fencing: lease-expiry" needs it, but it is
-	// always recorded, because an operator can choose that setting during an outage.
-	FailsafeChange *UnconfirmedChange `json:"failsafe_change,omitempty"`
+	// DemotionChange is set until the primary has confirmed a change that determines whether it demotes
+	// itself: a new member of /failsafe, the end of failsafe_mode, or the start or end of a pause.
+	// Only "on_unconfirmed_fencing: lease-expiry" needs it, but it is always recorded, because an
+	// operator can choose that setting during an outage.
+	DemotionChange *UnconfirmedChange `json:"demotion_change,omitempty"`
 	// StaleSyncRevision is the last revision at which the /sync key may have named a standby that
 	// the primary does not wait for. Only a later version of the key is evidence.
 	StaleSyncRevision int64 `json:"stale_sync_revision,omitempty"`
