@@ -42,6 +42,19 @@ func (s *Registry) IndexClusters(specs []ClusterSpec) {
 	}
 }
 
+// MemberRemovalChecker is a [Kind] whose safety can depend on members other than the primary.
+type MemberRemovalChecker interface {
+	// CheckMemberRemovals refuses the next configuration of a cluster if it removes such a member, or
+	// moves it to another host. The argument next is not nil.
+	CheckMemberRemovals(s *Registry, c *Cluster, next *ClusterSpec) *entry.Error
+}
+
+// KeyUpdater is a [Kind] that may have to write keys after a change of the configuration.
+type KeyUpdater interface {
+	// UpdateKeys is called after all clusters have been stored with their new configuration.
+	UpdateKeys(tx Tx, name string)
+}
+
 // CheckReconfigure refuses a configuration that removes or changes something that a primary or a
 // running failover depends on. It runs before any change is made, so that a configuration is
 // applied completely or not at all.
@@ -84,6 +97,11 @@ func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 			return entry.Refusedf("config.primary",
 				"cannot remove %s or move it to another host, because it is the primary of %s. Switch over first",
 				c.Primary, name)
+		}
+		if checker, ok := c.kind.(MemberRemovalChecker); ok {
+			if err := checker.CheckMemberRemovals(tx.State, c, spec); err != nil {
+				return err
+			}
 		}
 	}
 	if err := tx.State.checkStorageDevicesKept(cfg); err != nil {
@@ -213,6 +231,9 @@ func (tx Tx) Configure(specs []ClusterSpec) {
 	for i := range specs {
 		if enforcer := tx.State.Cluster(specs[i].Name).residencyEnforcer(); enforcer != nil {
 			enforcer.ApplyResidency(tx, specs[i].Name)
+		}
+		if updater, ok := tx.State.Kinds.Of(&specs[i]).(KeyUpdater); ok {
+			updater.UpdateKeys(tx, specs[i].Name)
 		}
 	}
 }

@@ -117,7 +117,7 @@ func handleFailsafe(sc *Scenario, in input) {
 }
 
 // handleArmed records that the Raft leader has seen a lease renewal that confirms the primary's
-// watchdog or failsafe settings: `armed pg`.
+// watchdog or a change of the settings: `armed pg`.
 func handleArmed(sc *Scenario, in input) {
 	ref := patroni.WatchdogRef{Cluster: in.positionalArg(0)}
 	switch state := patroni.StateOf(sc.State().Cluster(ref.Cluster)); {
@@ -125,6 +125,8 @@ func handleArmed(sc *Scenario, in input) {
 		ref.Index = state.Watchdog.Index
 	case state.DemotionChange != nil:
 		ref.Index = state.DemotionChange.Index
+	case state.CommitChange != nil:
+		ref.Index = state.CommitChange.Index
 	}
 	sc.apply(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{ref}})
 }

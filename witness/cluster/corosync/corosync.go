@@ -87,11 +87,42 @@ func (Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	tx.Put(c, true)
 }
 
-// Reconfigure applies a changed configuration. With `wait_for_all: no`, the ACK of a disconnected
-// node that previously required fencing can expire instead.
-func (Kind) Reconfigure(_ cluster.Tx, c *cluster.Cluster) {
-	c.KindState = QuorumOf(c).clone()
-	QuorumOf(c).applyWaitForAll(c.Spec)
+// Reconfigure applies a change to `wait_for_all: no`, which lets the ACK of a node expire if that node
+// has closed its connection. A node that was cut off keeps its ACK, because it may still run with its
+// old settings.
+func (Kind) Reconfigure(tx cluster.Tx, c *cluster.Cluster) {
+	algorithm := QuorumOf(c).Algorithm
+	if !ackWithoutExpiry(tx.State.Cluster(c.Name).Spec, algorithm) || ackWithoutExpiry(c.Spec, algorithm) {
+		return
+	}
+	quorum := QuorumOf(c).clone()
+	c.KindState = quorum
+	for i := range quorum.Nodes {
+		if node := &quorum.Nodes[i]; node.SessionEnd != nil && node.SessionEnd.Cause == EndClosed {
+			end := *node.SessionEnd
+			end.NoExpiry = false
+			node.SessionEnd = &end
+		}
+	}
+}
+
+// CheckMemberRemovals refuses to remove or move a disconnected node that may still count an ACK. A
+// power-off of another host would otherwise end that ACK while the node is running.
+func (Kind) CheckMemberRemovals(_ *cluster.Registry, c *cluster.Cluster, next *cluster.ClusterSpec) *entry.Error {
+	for i := range c.Spec.Members {
+		member := &c.Spec.Members[i]
+		node := QuorumOf(c).Node(member.NodeID)
+		mayUseVote := node != nil && node.Session == nil && node.MayCountACK
+		if mayUseVote && NodeHost(next, member.NodeID) != member.Host {
+			return entry.Refusedf("config.voting",
+				"cannot remove %s from cluster %s or move it to another host. "+
+					"The node is disconnected, but may still use the quorum device's vote. "+
+					"Reconnect it, or run `witnessctl fence off %s`. "+
+					"If you have verified that the host is already off, run `witnessctl fence confirm-off %[3]s`",
+				member.Name, c.Name, member.Host)
+		}
+	}
+	return nil
 }
 
 // CheckRemoval returns an error while a node may still count an ACK. If the cluster were removed

@@ -349,19 +349,6 @@ func (q *Quorum) nodeThatMayCountACK() string {
 	return ""
 }
 
-// applyWaitForAll lets the ACKs of disconnected nodes expire if the cluster uses lms and its new
-// configuration turns wait_for_all off. Other algorithms clear nothing: the connected nodes may
-// have changed their algorithm, which proves nothing about the disconnected ones.
-func (q *Quorum) applyWaitForAll(spec *cluster.ClusterSpec) {
-	for i := range q.Nodes {
-		if n := &q.Nodes[i]; n.SessionEnd != nil && q.Algorithm == vote.LMS && !ackWithoutExpiry(spec, vote.LMS) {
-			end := *n.SessionEnd
-			end.NoExpiry = false
-			n.SessionEnd = &end
-		}
-	}
-}
-
 // defaultHeartbeat is corosync's default quorum.device.timeout in milliseconds.
 const defaultHeartbeat = 10_000
 

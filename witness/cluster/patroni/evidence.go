@@ -46,8 +46,7 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 			"expires"
 	case StateOf(c).DemotionChange != nil:
 		status.Reason = fmt.Sprintf("%s may keep running after its lease expires. "+
-			"Patroni's maintenance mode, failsafe mode or list of failsafe members has changed. "+
-			"The primary has not confirmed the change by renewing its lease",
+			"It has not yet confirmed the cluster's current settings and members by renewing its lease",
 			c.Primary)
 	case StateOf(c).Failsafe && len(readKeys(s, c, "failsafe").Failsafe) < 2:
 		status.Reason = c.Primary + " may keep running in failsafe mode after its lease expires. " +
@@ -165,10 +164,15 @@ func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) 
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
-	// A primary that is still paused, or still in failsafe mode, does not demote itself.
-	leavesFailsafeMode := old.Settings.Failsafe && !next.Settings.Failsafe
-	if leavesFailsafeMode || old.Settings.Pause != next.Settings.Pause {
+	// The same settings, and loop_wait, determine whether and when the primary demotes itself.
+	changesLoopWait := c.Settings.RenewInterval != tx.State.Cluster(c.Name).Settings.RenewInterval
+	changesDemotion := changesWatchdog(old.Settings, next.Settings) || changesLoopWait
+	if next.Settings.Pause || ev.Prev != nil && changesDemotion {
 		suspendAssumption(tx, c)
+	}
+	// Patroni writes /sync before it reloads PostgreSQL's parameters, so a new key proves nothing here.
+	if old.Settings.LocalCommit && !next.Settings.LocalCommit {
+		editState(c).CommitChange = &UnconfirmedChange{Index: tx.Entry.Index, Since: tx.State.Now}
 	}
 	if checkSyncSettings(next.Settings) != nil {
 		return
@@ -176,7 +180,8 @@ func updateEvidenceForSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) 
 	c.ExpectEvidence(host.EvidenceSyncReplication)
 	// Synchronous replication was just enabled. A primary that is cut off has not seen this change
 	// and still commits without waiting, so the current /sync key must not count as evidence.
-	if ev.Prev != nil && checkSyncSettings(old.Settings) != nil {
+	wasAsynchronous := checkSyncSettings(old.Settings) != nil || ignoresQuorumMode(c, old.Settings)
+	if ev.Prev != nil && wasAsynchronous {
 		editState(c).StaleSyncRevision = tx.State.KV.Revision()
 	}
 }

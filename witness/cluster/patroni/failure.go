@@ -27,7 +27,7 @@ func (Kind) CheckSuccessor(view cluster.View, c *cluster.Cluster, failure *clust
 // them to tell whether a failure could lose acknowledged commits.
 func (Kind) SynchronousStandbys(s *cluster.Registry, c *cluster.Cluster) []string {
 	keys := readKeys(s, c, "config", "sync")
-	if checkSyncSettings(keys.Settings) != nil {
+	if checkSyncSettings(keys.Settings) != nil || ignoresQuorumMode(c, keys.Settings) {
 		return nil
 	}
 	return keys.Sync.Standbys

@@ -75,6 +75,11 @@ func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	// Patroni may have restarted on the primary before the cluster was configured, which can leave
 	// the /sync key outdated. It is therefore treated as if it had just restarted.
 	k.PrimaryLeaseChanged(tx, c.Name)
+	// The primary may also have missed a recent change, such as the end of a pause.
+	if c = tx.CopyCluster(c.Name); c.Primary != "" {
+		suspendAssumption(tx, c)
+		tx.Put(c, true)
+	}
 }
 
 // Restore resets a cluster after the witnesses were restored from a backup. A primary that the

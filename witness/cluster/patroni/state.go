@@ -23,10 +23,12 @@ type State struct {
 	FailsafeAt    entry.Time `json:"failsafe_at,omitempty"`
 	FailsafeEpoch uint64     `json:"failsafe_epoch,omitempty"`
 	// DemotionChange is set until the primary has confirmed a change that determines whether it demotes
-	// itself: a new member of /failsafe, the end of failsafe_mode, or the start or end of a pause.
+	// itself: a new member of /failsafe, or a change of failsafe_mode, the pause or the timeouts.
 	// Only "on_unconfirmed_fencing: lease-expiry" needs it, but it is always recorded, because an
 	// operator can choose that setting during an outage.
 	DemotionChange *UnconfirmedChange `json:"demotion_change,omitempty"`
+	// CommitChange is set until the primary has confirmed that synchronous_commit was turned on.
+	CommitChange *UnconfirmedChange `json:"commit_change,omitempty"`
 	// StaleSyncRevision is the last revision at which the /sync key may have named a standby that
 	// the primary does not wait for. Only a later version of the key is evidence.
 	StaleSyncRevision int64 `json:"stale_sync_revision,omitempty"`

@@ -67,6 +67,9 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	switch {
 	case c.Settings.Pause:
 		status.Reason = "the cluster is in maintenance mode, so Patroni's list of synchronous standbys may be outdated"
+	case ignoresQuorumMode(c, keys.Settings):
+		status.Reason = "replication is asynchronous, because `synchronous_mode: quorum` requires Patroni 4.0 or later"
+		status.NextSteps = syncSetupSteps(c, eligibility.Settings{})
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
 		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
@@ -75,6 +78,9 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	case key.ModRevision <= StateOf(c).StaleSyncRevision:
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
 			"The list of synchronous standbys in that key may be outdated"
+	case StateOf(c).CommitChange != nil:
+		status.Reason = "commits may not wait for a standby yet. The setting synchronous_commit has changed, and " +
+			c.Primary + " has not confirmed the change by renewing its lease"
 	case !canPromoteAny(registry, c, keys.Sync.Standbys):
 		status.Reason = "none of the synchronous standbys is eligible for promotion at the moment"
 	default:
@@ -200,7 +206,8 @@ func (Kind) CheckKeyChange(c *cluster.Cluster, key string, value []byte) *entry.
 func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	deleteFencedMarkers(tx, tx.State.Cluster(name))
 	c := tx.State.Cluster(name)
-	if !c.ProtectsLeaderKey() || !namesStandbys(tx.State, c) {
+	// The mark is set even without fencing, which an operator can enable later.
+	if !namesStandbys(tx.State, c) {
 		return
 	}
 	primary := c.MemberNamed(c.Primary)
@@ -211,6 +218,20 @@ func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 		tx.Put(c, true)
 	}
 	clearStaleSync(tx, name)
+}
+
+// UpdateKeys resets a /sync key that became stale before fencing was enabled.
+func (Kind) UpdateKeys(tx cluster.Tx, name string) { clearStaleSync(tx, name) }
+
+// ignoresQuorumMode reports whether the settings use quorum commit although the primary runs a Patroni
+// before 4.0, which then replicates asynchronously.
+func ignoresQuorumMode(c *cluster.Cluster, settings eligibility.Settings) bool {
+	primary := c.MemberNamed(c.Primary)
+	if !settings.Quorum || primary == nil {
+		return false
+	}
+	major := eligibility.ParseVersion(primary.Version)[0]
+	return major > 0 && major < 4
 }
 
 // namesStandbys reports whether the /sync key belongs to the current primary and names a standby.

@@ -41,7 +41,7 @@ type WatchdogRef struct {
 // CommandName returns the name of the command in the Raft log.
 func (ConfirmWatchdogs) CommandName() string { return "confirm-watchdogs" }
 
-// UnconfirmedChange identifies a log entry that changed the watchdog, failsafe or pause settings, and
+// UnconfirmedChange identifies a log entry that changed a setting on which evidence depends, and
 // that the primary may not have acted on yet.
 type UnconfirmedChange struct {
 	Index uint64     `json:"index"`
@@ -57,7 +57,7 @@ func NextUnconfirmedChange(c *cluster.Cluster) *UnconfirmedChange {
 	if w := StateOf(c).Watchdog; w != nil && !w.Confirmed {
 		return &UnconfirmedChange{Index: w.Index, Since: w.Since}
 	}
-	return StateOf(c).DemotionChange
+	return cmp.Or(StateOf(c).DemotionChange, StateOf(c).CommitChange)
 }
 
 // IsConfirmedBy reports whether a lease renewal at the given cluster time confirms the change,
@@ -87,6 +87,9 @@ func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 		}
 		if s.DemotionChange != nil && s.DemotionChange.Index <= ref.Index {
 			s.DemotionChange = nil
+		}
+		if s.CommitChange != nil && s.CommitChange.Index <= ref.Index {
+			s.CommitChange = nil
 		}
 		tx.Put(c, true)
 	}
