@@ -22,14 +22,14 @@
   default: /var/lib/witness-agent
   example: /srv/witness-agent
 - key: watchdog
-  text: The watchdog device for self-fencing. If this host hangs while it is the primary, the watchdog resets the host. No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
+  text: The watchdog device for self-fencing. If the agent's host hangs while it runs the primary, the watchdog resets the host. No other process may use this device. A hardware watchdog allows a safe failover even if no fence device is reachable.
   example: /dev/watchdog0
 - key: watchdog_timeout
   text: The timeout that the agent sets on the watchdog, from 1s to 10m. It must be at least `stop_timeout`. A failover that relies on the watchdog waits for twice this timeout.
   default_text: "`stop_timeout` plus 1s, but at least `4s`"
   example: 10s
 - key: stop_timeout
-  text: How long the service may take to stop after this host loses its lease (its permission to be the primary), from 1s to 10m.
+  text: How long the database or other service may take to stop after it loses its lease (its permission to be the primary). The range is 1s to 10m.
   default: 3s
   example: 5s
 - key: reset
@@ -133,7 +133,7 @@
   default: [systemctl, start, mariadb]
   example: [systemctl, start, mariadb@shop]
 - key: leases[].mariadb.synchronous
-  text: Makes each commit wait for a replica. Without it, a failover can lose acknowledged commits. Use the same value on all members.
+  text: Makes each commit wait until a replica has received it. Without this setting, a failover can lose acknowledged commits. Use the same value on all members.
   example: true
 - key: leases[].mariadb.synchronous_timeout
   text: How long commits wait for an unresponsive replica. The primary then asks the witnesses for permission to commit without a replica. The minimum is 100ms.
@@ -143,7 +143,7 @@
   text: Runs the event scheduler on the primary.
   example: true
 - key: leases[].mariadb.replica_clients
-  text: The addresses and networks that can connect while the server is a replica. Other clients are rejected.
+  text: The client addresses and networks that may connect to the local MariaDB server while it is a replica. Other clients are rejected.
   example: [10.0.5.0/24]
 - key: leases[].mariadb.replication
   text: The MariaDB account that replicas and agents use to connect to the cluster's other servers.
@@ -190,7 +190,7 @@
   text: The new name of each command that you renamed with `rename-command`. Use the same names on all members.
   example: {CONFIG: ADMINCONFIG}
 - key: leases[].valkey.synchronous
-  text: Limits data loss by making the primary refuse writes when its last replica disconnects. Writes resume once the witnesses have recorded that the replica is down and must not be promoted.
+  text: Limits data loss by making the primary refuse writes when its last replica disconnects. Writes resume once the witnesses have marked that replica as down, so that it cannot be promoted without the new writes.
   example: true
 - key: leases[].valkey.discard_diverged_data
   text: Lets a former primary rejoin as a replica without saving its unreplicated writes. Those writes are lost, so use this setting only for caches.
@@ -222,7 +222,7 @@
   typical: true
   example: shop
 - key: leases[].ctdb
-  text: The driver for a node of a Samba CTDB cluster. The node that gets the lease from the witnesses becomes the CTDB leader. The agents make sure that no two nodes have the same public address. On each host, only one entry in `leases` can use this driver.
+  text: The driver for a node of a Samba CTDB cluster. The node that gets the lease from the witnesses becomes the CTDB leader. The agents make sure that no CTDB public IP address is active on two nodes at once. On each host, only one entry in `leases` can use this driver.
 - key: leases[].ctdb.start
   text: A command, with its arguments, that starts ctdbd and then exits.
   default_text: "`[systemctl, start, ctdb]`"
@@ -244,7 +244,7 @@
   example: [/usr/local/bin/shop-service]
 
 - key: virtual_ips
-  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. VIPs work for Patroni clusters, corosync clusters, and the clusters that are listed under `leases`. If `agent.yaml` has no `leases`, the agent needs no watchdog, and its account needs only the role `viewer`.
+  text: The virtual IP addresses (VIPs) that follow the primary of a cluster. VIPs work for Patroni clusters, corosync clusters, and the clusters that are listed under `leases`. If `agent.yaml` has no `leases` section, the agent needs no watchdog, and its Quorate account needs only the role `viewer`.
 - key: virtual_ips[].cluster
   text: The name of the cluster.
   required: true
@@ -254,7 +254,7 @@
   required: true
   example: db1
 - key: virtual_ips[].addresses
-  text: Unused IPv4 or IPv6 addresses, without a prefix length. The agent never changes an address that another program has added.
+  text: The virtual IPv4 or IPv6 addresses, without a prefix length. They must not already be in use. The agent never changes an address that another program has added.
   required: true
   example: [10.0.1.100, "2001:db8:1::100"]
 - key: virtual_ips[].interface
@@ -281,7 +281,7 @@
 - key: storage_checks
   text: The GlusterFS volumes and Ceph clusters whose state this host reports. Each entry needs either `gluster` or `ceph`.
 - key: storage_checks[].name
-  text: The name under which this storage check appears in the cluster configuration.
+  text: The name of the matching entry under `checks` in the cluster configuration.
   required: true
   example: files
 - key: storage_checks[].host
@@ -322,7 +322,7 @@
   typical: true
   example: {flush-cache: [/usr/local/bin/flush-cache, --all]}
 - key: tasks[].confirm
-  text: Programs that verify the result of a command. List each program under the name of the command (from `commands`) that it verifies. The program runs after the command has succeeded, and the step fails if the program fails.
+  text: Maps the name of a command in `commands` to a program that verifies the command's result. The program runs after the command has succeeded, and the step fails if the program fails.
   example: {flush-cache: [/usr/local/bin/cache-is-empty]}
 - key: tasks[].network_drills
   text: Allows `partition` and `delay` drills to drop or delay this host's traffic to the witnesses and to the other members of its clusters. Set it only on non-production hosts.
@@ -383,7 +383,7 @@
   text: The parts of this host's configuration that the witnesses compare with the other members. Select at least one part, and use the same selection on all members.
   example: {nftables: true}
 - key: tasks[].drift.key_file
-  text: A file with at least 32 random characters, with which the agent hashes secrets. All members need the same key, and the file must be accessible only to its owner.
+  text: A file that contains a key of at least 32 random characters. The agent hashes secrets with this key before it reports them for comparison. All members need the same key, and the file must be accessible only to its owner.
   default: /etc/quorate/drift.key
   example: /etc/quorate/shop-drift.key
 - key: tasks[].drift.postgresql

@@ -43,7 +43,7 @@
   text: The anycast addresses at which the witnesses answer DNS queries. Copy them from `bgp.dns_anycast` in `quorate.yaml`. The appliance assigns them to its loopback interface.
   example: [10.100.0.53]
 - key: unhealthy_timeout
-  text: How long the witness can be unhealthy before the machine reboots. The minimum is 1m. If a reboot does not help, the timeout doubles.
+  text: How long the witness can be unhealthy before the machine reboots. The minimum is 1m. The timeout doubles after each reboot that leaves the witness unhealthy.
   default: 5m
   example: 10m
 - key: syslog

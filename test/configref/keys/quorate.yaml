@@ -14,7 +14,7 @@
   text: A label for the region of the site. It is informational only.
   example: eu-west
 - key: sites[].jurisdiction
-  text: "The legal jurisdiction of the site. A service's `residency` setting uses these labels to limit where its data may be stored. DNS pools with `routing_policy: network` use the label too. If a client's site has no healthy server, such a pool sends the client to another site in the same jurisdiction."
+  text: "The legal jurisdiction of the site. A service's `residency` setting lists the jurisdictions in which its data may be stored. If a client's site has no healthy server, a DNS pool with `routing_policy: network` sends the client to another site in the same jurisdiction."
   example: EU
 - key: sites[].egress_price
   text: The price of the data that this site sends to other sites. `witnessctl cluster traffic` uses it to show the cost of replication.
@@ -48,7 +48,7 @@
   text: A label for the network link or provider that connects this witness to the other witnesses.
   example: carrier-a
 - key: witnesses[].hypervisor
-  text: A label for the physical machine, if the witness is a VM. If Quorate detects the hypervisor through a fence device, it uses the detected name instead.
+  text: A label for the physical machine, if the witness is a VM. If a fence device reports the name of that hypervisor, Quorate uses the reported name instead.
   example: esx1
 - key: witnesses[].power_feed
   text: A label for the power feed of the witness.
@@ -109,11 +109,11 @@
   required: true
   example: redfish
 - key: devices[].site
-  text: The site whose failure would make the device unreachable. Quorate uses this key only to predict the effect of a site failure.
+  text: The site of the device. If that site fails, the device is assumed to be unreachable. Quorate uses this key only to predict the effect of a site failure.
   default_text: the site of the host
   example: north
 - key: devices[].hypervisor
-  text: The hypervisor that this device powers off, with all its VMs. Use the name that libvirt or Proxmox VE reports. Such a device, for example the hypervisor's BMC, is a fallback for fencing a VM. Quorate uses it only if the hypervisor is unreachable. In the VM's `fence` list, give this device a higher `level` than the `libvirt` or `proxmox` device.
+  text: Set this key if the device powers off a whole hypervisor with all its VMs, as the hypervisor's BMC does. The value is the hypervisor's name, as libvirt or Proxmox VE reports it. Quorate uses this device to fence a VM only if the hypervisor is unreachable. In the VM's `fence` list, give this device a higher `level` than the `libvirt` or `proxmox` device.
   example: pve1
 - key: devices[].power_feed
   text: A label for the power feed of the device itself. It is used only to warn about single points of failure.
@@ -137,7 +137,7 @@
   required: true
   example: CHANGE-ME
 - key: devices[].settings(redfish).auth
-  text: The login method. With `session`, the driver falls back to Basic authentication if the device has reached its session limit.
+  text: The login method. With `session`, the driver falls back to HTTP Basic authentication if the device allows no more sessions.
   values: [basic, session]
   default: basic
   example: session
@@ -206,7 +206,7 @@
   text: The ID or path of an outlet group with fewer than 8 outlets.
   example: db1
 - key: devices[].settings(redfish-outlet).pdu
-  text: The ID or path of the PDU. It is required only if the URL serves several PDUs and you specify the outlets by ID instead of by path.
+  text: The ID or path of the PDU. Set it if several PDUs share one `url`. You can omit it if `outlets` contains paths instead of IDs.
   default_text: the only rack PDU
   example: rack4
 - key: devices[].settings(redfish-outlet).serial
@@ -367,7 +367,7 @@
   default: 5s
   example: 10s
 - key: devices[].settings(pdu).confirm_off_time
-  text: How long the outlets must stay off before the driver confirms the power-off. This wait applies only if the outlets were already off, or if the PDU did not respond to the command. In those cases, the PDU might be rebooting the host and about to restore power. Choose a time longer than the outlets stay off during such a reboot.
+  text: How long the outlets must stay off before the driver confirms the power-off. This wait applies only if the outlets were already off, or if the PDU did not respond to the command. In those cases, the PDU might be rebooting the host and about to restore power. Choose a value longer than the time for which the PDU cuts the power during a reboot.
   default_text: "`5s` if the PDU can report both its uptime and whether a command is pending, otherwise `20s`"
   example: 30s
 - key: devices[].settings(pdu).object_id
@@ -494,12 +494,12 @@
   text: An option for the fence agent, such as `option.ip`, `option.username` or `option.password`. Quorate rejects any option that delays fencing, specifies a program or its arguments, or writes a file. Except for passwords, most values must be one word without quotes or shell metacharacters.
   example: hypervisor.example.org
 - key: devices[].settings(agent).evidence
-  text: What the status `off` from the fence agent means. Use `observed-off` if the fence agent reports the state of the machine itself, and `feeds-off` if it reports the state of power outlets.
+  text: What it proves when the fence agent reports `off`. Use `observed-off` if the fence agent reports the state of the machine itself, and `feeds-off` if it reports the state of power outlets.
   values: [observed-off, feeds-off]
   default_text: depends on the fence agent
   example: feeds-off
 - key: devices[].settings(agent).parallel
-  text: Switches several plugs at the same time. Do not turn this on for a device that accepts only one login at a time.
+  text: Switches all entries in `plug` at the same time. Do not turn this on for a device that accepts only one login at a time.
   default_text: "`true` only for SNMP fence agents"
   example: true
 - key: devices[].settings(agent).status_timeout
@@ -511,7 +511,7 @@
   default: 30s
   example: 1m
 - key: devices[].settings(agent).attempt_timeout
-  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. One attempt never lasts longer than 75 s, or 50 s if a later fencing level can also power the host off. A slower device therefore needs retries. Automatic failovers always retry. To also retry power-offs that an operator requests, set a value between `2m` and `10m`. The witnesses then retry for that long.
+  text: The timeout for a whole fencing attempt, from the first call of the fence agent until the power-off is confirmed. Even with a higher value, one attempt ends after 75 s, or after 50 s if a later fencing level can also power the host off. During an automatic failover, the witnesses always retry. A power-off that an operator requests is retried only if you set a value between `2m` and `10m`. The witnesses then retry until that time has passed.
   default: 45s
   example: 55s
 - key: devices[].settings(agent).name
@@ -573,7 +573,7 @@
   text: Allows the driver to stop an instance whose type has local disks (an instance store). Every power-off, including a test, erases those disks.
   example: true
 - key: devices[].settings(ec2).url
-  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use another cloud's EC2-compatible API. Quorate checks its permissions by sending a stop request marked as a dry run, and such an API may really stop the instance.
+  text: The HTTPS URL of another endpoint of Amazon EC2, such as a FIPS or VPC endpoint. Do not use another cloud's EC2-compatible API. Quorate checks its permissions by sending a stop request marked as a dry run. Another cloud may ignore that mark and really stop the instance.
   default_text: the standard endpoint of `region`
   example: https://ec2.eu-west-1.api.aws
 - key: devices[].settings(ec2).ca_file
@@ -615,13 +615,13 @@
   like: devices[].settings(redfish).name
 
 - key: devices[].settings(ceph)
-  text: Fences a host from its Ceph storage by adding it to the OSD blocklist. The host keeps running.
+  text: Cuts a host off from its Ceph storage by adding the host's addresses to Ceph's OSD blocklist. The host keeps running.
 - key: devices[].settings(ceph).fsid
   text: The ID of the Ceph cluster, as shown by `ceph fsid`.
   required: true
   example: 6f1c2a9e-3b7d-4e58-9a10-5c2d8e7f4b31
 - key: devices[].settings(ceph).monitors
-  text: The monitors of all sites as `IP` or `IP:PORT`, separated by commas. Names are not accepted, because one failed lookup would prevent fencing.
+  text: The Ceph monitors of all sites as `IP` or `IP:PORT`, separated by commas. Host names are not accepted, because one failed DNS lookup would prevent fencing.
   required: true
   example: 10.0.1.31, 10.0.2.31, 10.0.3.31
 - key: devices[].settings(ceph).user
@@ -644,7 +644,7 @@
   text: Every Ceph pool to which the host can write, separated by commas. By default, an outage of any Ceph pool or file system can delay fencing. With this setting, only the listed pools and their file systems can cause such a delay.
   example: rbd
 - key: devices[].settings(ceph).ssh_hosts
-  text: The admin hosts on which the Ceph client runs, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, the Ceph client runs on the witness.
+  text: The Ceph admin hosts on which the witness runs Ceph commands over SSH, as `HOST` or `HOST:PORT`, separated by commas. One working host is enough. Without this setting, the witness runs the commands on its own machine.
   typical: true
   example: ceph1.example.org
 - key: devices[].settings(ceph).ssh_user
@@ -750,7 +750,7 @@
   required: true
   example: db2 has less memory
 - key: clusters[].fencing
-  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off, so a watchdog or synchronous replication must keep the old primary from committing writes. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as its side of a network partition loses the vote of the quorum device (the witnesses). With `off`, Quorate fences no node.
+  text: Whether and when Quorate powers hosts off. Patroni and lease clusters accept `required`, `self` or `none`. With `required`, every host needs a fence device. With `self`, Quorate powers no host off. It relies on a watchdog or on synchronous replication to keep the old primary from committing writes. With `none`, a replica is promoted as soon as the primary's lease expires, which can cause split-brain. Corosync clusters accept `on-request`, `proactive` or `off`. With `on-request`, a node is fenced when Pacemaker requests it. With `proactive`, a node is fenced as soon as the quorum device (the witnesses) votes for the other side of a network partition. With `off`, Quorate fences no node.
   values: [required, self, none, on-request, proactive, "off"]
   default_text: "`required`, or `on-request` for corosync"
   example: required
@@ -760,7 +760,7 @@
   default_text: "`on`, unless `fencing` is `none`"
   example: observe
 - key: clusters[].accepted_evidence
-  text: The kinds of proof that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`. To list `storage`, you must also set `data_on_ceph`.
+  text: Which kinds of proof Quorate accepts that the old primary has stopped. A failover needs one of the listed kinds. The page "Fencing and split-brain" explains each value. Only Patroni clusters can list `sync-replication`. To list `storage`, you must also set `data_on_ceph`.
   values: [observed-off, feeds-off, storage, sync-replication, self-fenced, confirmed-by-operator]
   default_text: all values
   example: [observed-off, feeds-off, confirmed-by-operator]
@@ -774,15 +774,15 @@
   default_text: "`0s` for Patroni, `1s` for a lease"
   example: 5s
 - key: clusters[].guest_watchdog
-  text: Whether a failover relies on a VM's watchdog to stop a failed primary (`assume`) or not (`ignore`). A host counts as a VM if it has the `hypervisor` key, or a fence device with the driver `libvirt`, `proxmox`, `vsphere` or `ec2`. A watchdog does not reset a paused VM, so `assume` risks split-brain.
+  text: Whether a failover may rely on a watchdog inside a VM. With `assume`, Quorate trusts the watchdog to stop a failed primary. This risks split-brain, because a watchdog does not reset a paused VM. A host counts as a VM if it has the `hypervisor` key, or a fence device with the driver `libvirt`, `proxmox`, `vsphere` or `ec2`.
   values: [ignore, assume]
   default: ignore
   example: assume
 - key: clusters[].data_on_ceph
-  text: For Patroni and lease clusters, the `fsid` of the Ceph cluster that holds all data of this cluster. Every cluster on a host with a `ceph` fence device needs this setting. Quorate cannot verify that all data is on Ceph. If the service also writes elsewhere, a failover can cause split-brain.
+  text: For Patroni and lease clusters, the `fsid` of the Ceph cluster that stores all data of this database or service. This key is required if a member's host has a `ceph` fence device. Quorate cannot verify that all data is on Ceph. If the service also writes elsewhere, a failover can cause split-brain.
   example: 5f1c0a52-7d3e-4b86-9a41-c2e8d60b7f13
 - key: clusters[].power_on
-  text: Whether a fenced host is powered on again after the failover. With `auto`, Quorate powers the host on, provided that none of its services would start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
+  text: Whether a fenced host is powered on again after the failover. With `auto`, Quorate powers the host on, unless a service on that host might start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
   values: [auto, manual]
   default_text: "`auto`, except for corosync"
   example: manual
@@ -795,7 +795,7 @@
   default: 10m
   example: 30m
 - key: clusters[].approval
-  text: Which requests need approval from a second user. With `overrides`, approval is needed to override a safety rule or to confirm manually that a host is off. With `two-person`, every requested power-off needs approval too. Automatic failovers never wait for approval.
+  text: Which operations need approval from a second user. With `overrides`, approval is needed to override a safety rule or to confirm manually that a host is off. With `two-person`, every power-off that an operator or a client requests needs approval too. Automatic failovers never wait for approval.
   values: [none, overrides, two-person]
   default_text: the tier's value, or `none`
   example: two-person
@@ -804,7 +804,7 @@
   default_text: the tier's value, or `15m`
   example: 30m
 - key: clusters[].dns_when_no_primary
-  text: The DNS response for the primary's name while there is no primary. With `last-good`, the name resolves to the previous primary until that primary's host is fenced. `primary_dns_policy.when_empty` overrides this key.
+  text: What the witnesses return for the primary's DNS name while the cluster has no primary. With `last-good`, the name resolves to the previous primary until that primary's host is fenced. `primary_dns_policy.when_empty` overrides this key.
   values: [last-good, nodata, servfail]
   default: last-good
   example: nodata
@@ -842,7 +842,7 @@
   default: 0s
   example: 10s
 - key: clusters[].self_fencing
-  text: "For lease clusters, how a failed primary must stop itself (self-fencing) for a failover to proceed without a power-off. With `watchdog`, the host needs a hardware watchdog. With `software`, the witnesses also trust `witness-agent` to stop the service without a watchdog. That risks split-brain if the primary's kernel hangs. If the cluster has `fencing: self`, only members that can stop themselves in the required way are promoted."
+  text: "For lease clusters, which kind of self-fencing allows a failover without powering off the old primary. With `watchdog`, the primary's host needs a hardware watchdog. With `software`, the witnesses also trust `witness-agent` to stop the service without a watchdog. That risks split-brain if the primary's kernel hangs. If the cluster has `fencing: self`, a member is promoted only if it meets this requirement."
   values: [watchdog, software]
   default: watchdog
   example: software
@@ -853,7 +853,7 @@
   text: For lease clusters, the name of a group of clusters whose primaries must run on the same host. A group can have up to 16 clusters. The clusters must have the same hosts and the same `preferred_site`.
   example: shop-stack
 - key: clusters[].max_lag
-  text: For lease clusters, how far a replica can lag and still be promoted. The unit depends on the service. For Redis, it is bytes. A higher value allows more data loss.
+  text: For lease clusters, how far a replica can lag and still be promoted. The unit depends on the software. For Redis, it is bytes. A higher value allows more data loss.
   default_text: no limit
   example: 1048576
 - key: clusters[].max_lag_time
@@ -877,7 +877,7 @@
   required: true
   example: 192.0.2.10
 - key: clusters[].service_addresses[].method
-  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The route's next hop is the first IPv4 address of the primary's host, or the first IPv6 address for an IPv6 route. Link-local addresses are skipped. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
+  text: How the address follows the primary. With `bgp`, the witnesses announce it to the `routers`. The route points to the primary's host. Its next hop is that host's first address of the same IP version, excluding link-local addresses. Corosync clusters do not support `bgp`. With `vip`, `witness-agent` adds the address to the primary's host, and you must also list the address in `agent.yaml`.
   required: true
   values: [bgp, vip]
   example: bgp
@@ -903,7 +903,7 @@
   text: Additional DNS records for this member, by record type. They appear under the DNS name for the member's current role (primary or replica).
   example: {TXT: rack-4}
 - key: clusters[].primary_dns_policy
-  text: The TTL of the primary's DNS name, and the responses for that name during a failure.
+  text: Sets the TTL of the primary's DNS name. It also sets what a witness returns when the cluster has no primary, or when the witness has lost quorum.
 - key: clusters[].primary_dns_policy.ttl
   text: The TTL of the DNS name. Clients can keep an old address for this long after a failover.
   unit: seconds
@@ -911,7 +911,7 @@
   default_text: the zone's `ttl`
   example: 30
 - key: clusters[].primary_dns_policy.degraded_ttl
-  text: The shorter TTL that applies during a failure, and while a planned change such as a switchover is being prepared.
+  text: A shorter TTL for times when the address may change soon, such as before a switchover or after a server has failed. After a failure, a cluster uses this TTL only if its DNS policy sets `ttl` or `degraded_ttl`.
   unit: seconds
   default_text: 5, or the normal TTL if that is lower
   example: 2
@@ -921,7 +921,7 @@
   default_text: the value of the cluster's `dns_when_no_primary` key
   example: nodata
 - key: clusters[].primary_dns_policy.when_stale
-  text: The DNS response of a witness that has had no quorum for longer than `max_stale`. With `drop`, the witness does not respond. With `last-good`, the witness returns the last addresses that it knew, which can be outdated. With `fixed`, it returns the addresses in the `fixed` key.
+  text: How a witness answers DNS queries after it has been without quorum for longer than `max_stale`. With `drop`, the witness does not respond. With `last-good`, the witness returns the last addresses that it knew, which can be outdated. With `fixed`, it returns the addresses in the `fixed` key.
   values: [servfail, drop, nodata, last-good, fixed]
   default: servfail
   example: drop
@@ -933,7 +933,7 @@
   text: The IP addresses to return if `when_empty` or `when_stale` is `fixed`.
   example: [192.0.2.80]
 - key: clusters[].replica_dns_policy
-  text: The TTL of the replicas' DNS name, and the responses for that name during a failure.
+  text: Sets the TTL of the replicas' DNS name. It also sets what a witness returns when no replica is healthy, or when the witness has lost quorum.
 - key: clusters[].replica_dns_policy.ttl
   like: clusters[].primary_dns_policy.ttl
 - key: clusters[].replica_dns_policy.degraded_ttl
@@ -965,14 +965,14 @@
   typical: true
   example: 0s
 - key: tiers[].approval
-  text: Which requests need a second user's approval. This is the default for the tier's clusters. See `clusters[].approval` for the meaning of each value.
+  text: Which operations need a second user's approval. This is the default for the tier's clusters. See `clusters[].approval` for the meaning of each value.
   values: [none, overrides, two-person]
   example: two-person
 - key: tiers[].approval_timeout
   text: How long a request waits for approval. This is the default for the `approval_timeout` key of the tier's clusters.
   example: 30m
 - key: tiers[].alert_severity
-  text: The severity of the alerts about the tier's clusters. It does not apply to alerts whose default severity is `info`. A rule in `alerts.severities` takes precedence.
+  text: The severity of the alerts about the tier's clusters. Alerts whose default severity is `info` keep that severity. A rule in `alerts.severities` takes precedence.
   values: [info, warning, critical]
   default_text: the severity of each kind of alert
   example: critical
@@ -981,10 +981,10 @@
   default_text: no requirement
   example: 90d
 - key: tiers[].max_backup_age
-  text: How old the newest backup of a cluster can be. This is the default for `max_age` of the cluster's `backup` checks.
+  text: How old the newest backup of a cluster can be. The cluster's `backup` checks use this value unless they set their own `max_age`.
   example: 24h
 - key: tiers[].backup_retention
-  text: How far into the past a restore must be possible. It cannot be shorter than `max_backup_age`.
+  text: How far back in time you must be able to restore the databases in this tier. It cannot be shorter than `max_backup_age`.
   default_text: no requirement
   example: 35d
 - key: tiers[].max_commit_delay
@@ -1019,7 +1019,7 @@
   typical: true
   example: gold
 - key: services[].depends_on
-  text: What the service cannot work without. Each entry is `cluster:NAME`, `service:NAME` or `third-party:NAME`. Circular dependencies are rejected.
+  text: What the service needs in order to work. Each entry is `cluster:NAME`, `service:NAME` or `third-party:NAME`. Circular dependencies are rejected.
   required: true
   example: ["cluster:orders"]
 - key: services[].environment
@@ -1174,7 +1174,7 @@
   default: ordered
   example: all
 - key: pools[].failback
-  text: "When DNS switches back to a preferred target that has recovered: immediately (`auto`), after `failback_after` (`delayed`), or on an operator's request (`manual`)."
+  text: "When DNS switches back to a preferred target that has recovered. With `auto`, it switches immediately. With `delayed`, it waits for `failback_after`. With `manual`, it waits for an operator's request."
   values: [auto, delayed, manual]
   default: auto
   example: delayed
@@ -1187,7 +1187,7 @@
   default: 0s
   example: 30s
 - key: pools[].initial_state
-  text: The state of a target before its first health check.
+  text: Whether a target counts as up or down before its first health check.
   values: [up, down]
   default: up
   example: down
@@ -1196,7 +1196,7 @@
   default: 1
   example: 2
 - key: pools[].below_min_up
-  text: The DNS response when fewer than `min_up` targets are healthy. With `healthy`, the pool returns the remaining healthy targets. With `all`, the pool returns every target that is neither fenced nor taken out of service.
+  text: The DNS response when fewer than `min_up` targets are healthy. With `healthy`, the pool returns the remaining healthy targets. With `all`, the pool returns unhealthy targets too, except those that are fenced or taken out of service.
   values: [healthy, all]
   default: healthy
   example: all
@@ -1274,7 +1274,7 @@
   default: 2
   example: 3
 - key: pools[].dns_policy
-  text: The TTL of the pool's DNS name, and the responses for that name during a failure.
+  text: Sets the TTL of the pool's DNS name. It also sets what a witness returns when none of the pool's servers is healthy, or when the witness has lost quorum.
 - key: pools[].dns_policy.ttl
   like: clusters[].primary_dns_policy.ttl
 - key: pools[].dns_policy.degraded_ttl
@@ -1330,11 +1330,11 @@
   typical: true
   example: 65001
 - key: bgp.hold_time
-  text: The hold time that the witnesses propose, in whole seconds from `3s` to `65535s`. A router ends the session with a witness that is unreachable for this long. A shorter time does not make a failover faster.
+  text: The BGP hold time that the witnesses propose to the routers, in whole seconds from `3s` to `65535s`. A router ends the session with a witness that is unreachable for this long. A shorter time does not make a failover faster.
   default_text: "`30s`, or `9s` with `dns_anycast`"
   example: 15s
 - key: bgp.graceful_restart
-  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). If `dns_anycast` has an IPv4 address, graceful restart is always off for IPv4 routes. If it has an IPv6 address, graceful restart is always off for IPv6 routes.
+  text: Whether routers are asked to keep a witness's routes after a session is lost (RFC 4724). An IPv4 address in `dns_anycast` turns graceful restart off for all IPv4 routes, regardless of this key. An IPv6 address does the same for all IPv6 routes.
   values: ["on", "off"]
   default_text: "`on`"
   example: "off"
@@ -1373,7 +1373,7 @@
   default_text: all witnesses
   example: [w1, w2]
 - key: routers[].settings
-  text: The only setting is `password`, the key for TCP MD5 signatures (RFC 2385). It can have up to 80 bytes, and is stored encrypted.
+  text: The only setting is `password`, which authenticates the BGP sessions with TCP MD5 signatures (RFC 2385). The password can have up to 80 bytes, and is stored encrypted.
   example: {password: CHANGE-ME}
 
 - key: providers
@@ -1485,7 +1485,7 @@
   default_text: the runbooks that the witnesses serve
   example: "https://wiki.example.org/quorate/{kind}"
 - key: alerts.resolve_after
-  text: How long a problem must be gone before its alert resolves.
+  text: How long Quorate waits after a problem has ended before it resolves the alert.
   default: 1m
   example: 5m
 - key: alerts.flap_window
@@ -1771,7 +1771,7 @@
 - key: checks[].settings(tls).ca
   like: providers[].settings(powerdns).ca
 - key: checks[].settings(tls).insecure
-  text: Does not verify the certificate's chain and name. It cannot be combined with `ca`.
+  text: Skips verification of the certificate's chain and name. This setting cannot be combined with `ca`.
   example: true
 - key: checks[].settings(tls).timeout
   like: checks[].settings(tcp).timeout
@@ -1808,7 +1808,7 @@
   default_text: the resolvers of the witness's machine
   example: "10.0.0.53,10.0.0.54"
 - key: checks[].settings(dns).expect
-  text: The allowed IP addresses, separated by commas.
+  text: The IP addresses that the resolvers may return, separated by commas.
   default_text: the addresses that the witness serves
   example: 10.0.1.21
 - key: checks[].settings(dns).timeout
@@ -1891,7 +1891,7 @@
   default_text: Patroni's `maximum_lag_on_failover`, or the cluster's `max_lag`
   example: 16777216
 - key: checks[].settings(lag).max_lag_time
-  text: How long a replica can lag behind the primary before an alert is raised.
+  text: How far a replica can be behind the primary, measured in time, before an alert is raised.
   default_text: the `rpo` of the cluster's tier
   example: 30s
 
@@ -1916,7 +1916,7 @@
   example: 170h
 
 - key: endpoints
-  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime. The Quorate client that connects to that endpoint is called the cluster's test client.
+  text: The databases, connection poolers, load balancers and webhooks that recovery plans connect to. Quorate continuously writes test data to a database endpoint to measure downtime (RTO) and data loss (RPO). A cluster can have only one endpoint that measures downtime. The part of Quorate that takes this measurement is called the cluster's test client.
 - key: endpoints[].name
   text: The name of the endpoint.
   required: true
@@ -1963,7 +1963,7 @@
   text: Up to 20 tables whose row counts and checksums a `verify` step compares. Write each name as `SCHEMA.TABLE`, and separate the names with commas. Each table is read in full at every switchover or failover.
   example: "public.orders,public.items"
 - key: endpoints[].settings(postgres).interval
-  text: The time between test writes or test connections while the cluster is healthy, from 100ms to 1h. After a sudden failure, Quorate can overstate the downtime by up to this interval.
+  text: The time between test writes or test connections while the cluster is healthy, from 100ms to 1h. Downtime is counted from the last successful test, so Quorate can overstate it by up to this interval.
   default: 1s
   example: 200ms
 - key: endpoints[].settings(postgres).timeout
@@ -2082,7 +2082,7 @@
   required: true
   example: "10.0.1.31:6432"
 - key: endpoints[].settings(pgbouncer).database
-  text: The names from `[databases]` to pause, separated by commas.
+  text: The databases to pause, separated by commas. Use the names from PgBouncer's `[databases]` section.
   required: true
   example: shop
 - key: endpoints[].settings(pgbouncer).user
@@ -2092,7 +2092,7 @@
 - key: endpoints[].settings(pgbouncer).password
   like: endpoints[].settings(postgres).password
 - key: endpoints[].settings(pgbouncer).drain_timeout
-  text: How long a switchover waits for running transactions to finish. All other clients wait during this time.
+  text: How long a switchover waits for running transactions to finish. PgBouncer makes all other clients wait during this time.
   default: 5s
   example: 10s
 - key: endpoints[].settings(pgbouncer).on_drain_timeout
@@ -2101,7 +2101,7 @@
   default: abort
   example: terminate
 - key: endpoints[].settings(pgbouncer).dns_wait
-  text: How long PgBouncer's DNS resolver can keep returning the old primary's address. Set it to the cluster's `primary_dns_policy.degraded_ttl` plus 1 second, because that TTL applies during a switchover.
+  text: How long PgBouncer's DNS resolver can keep returning the old primary's address. During a switchover, the primary's DNS name has the TTL `primary_dns_policy.degraded_ttl`. Set `dns_wait` to that TTL plus 1 second.
   default: 6s
   example: 3s
 - key: endpoints[].settings(pgbouncer).reload
@@ -2138,7 +2138,7 @@
 - key: endpoints[].settings(webhook).url
   like: receivers[].settings(webhook).url
 - key: endpoints[].settings(webhook).confirm_url
-  text: A URL that the witness polls for the result of the call. It must be on the same server as `url`. The server must return 202 or 404 while the work is pending, 200 or 204 when it is done, and 409 if it has failed. Without this setting, Quorate does not check the result.
+  text: A URL that the witness polls after it has called `url`, to find out whether the webhook's work succeeded. It must be on the same server as `url`. The server must return 202 or 404 while the work is pending, 200 or 204 when it is done, and 409 if it has failed. Without this setting, Quorate does not check the result.
   example: https://hooks.example.org/status
 - key: endpoints[].settings(webhook).token
   like: checks[].settings(http).token
@@ -2194,7 +2194,7 @@
   default_text: all kinds of run
   example: [failover]
 - key: plans[].steps[].timeout
-  text: The time limit of the step, up to 168h. If you omit this key in a `wait` step, the limit is the default plus the step's `duration`.
+  text: The time limit of the step, up to 168h. For a `wait` step, Quorate adds the step's `duration` to the default limit.
   example: 5m
 - key: plans[].steps[].on_failure
   text: What the plan does if the step fails. An `approve` step cannot use `continue`.
@@ -2216,14 +2216,14 @@
   text: For `check`, `drain`, `hook`, `verify` and `notify` steps, the entry in `endpoints` to use.
   example: shop-pool
 - key: plans[].steps[].action
-  text: The operation that the step performs. A `drain` step requires `begin` to pause clients at the proxy, or `end` to resume them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. For a `hook` step, set `prepare-target` if the step's command prepares the replica on `host` for promotion. Without `prepare-target`, Quorate refuses to start the plan while that replica is not ready for promotion.
+  text: The operation that the step performs. A `drain` step requires `begin` to pause clients at the proxy, or `end` to resume them. A `dns` step requires `lower-ttl` or `restore-ttl`. A `fence` step requires `off` or `on`. A `hook` step accepts `prepare-target`, which declares that the step makes the replica on `host` ready for promotion. Quorate then starts the plan even if that replica is not ready yet.
   values: [begin, end, lower-ttl, restore-ttl, "off", "on", prepare-target]
   example: begin
 - key: plans[].steps[].command
   text: For a `hook` step, the name of a command in the host's `agent.yaml`. To call a webhook instead, set `endpoint`.
   example: flush-cache
 - key: plans[].steps[].checks
-  text: "For a `verify` step, what to check: downtime and data loss (`loss`), the PostgreSQL `timeline`, table contents (`rows`, `checksums`), or diverged standbys (`rejoin`). Except for `loss`, these checks require a `postgres` endpoint. For a `check` step, the only value is `agent`, which asks Pacemaker whether the resources can move."
+  text: "For a `verify` step, what to check. `loss` measures downtime and data loss. `timeline` checks that the new primary continues the old primary's PostgreSQL timeline. `rows` and `checksums` compare table contents, and `rejoin` looks for diverged standbys. All of these except `loss` require a `postgres` endpoint. For a `check` step, the only value is `agent`, which asks Pacemaker whether the resources can move."
   values: [loss, timeline, rows, checksums, rejoin, agent]
   example: [loss, timeline]
 - key: plans[].steps[].duration
@@ -2245,7 +2245,7 @@
   default: 1
   example: 2
 - key: plans[].steps[].escalate_after
-  text: For an `approve` step, how long to wait before the next entry in `approvers` is asked. Without this key, all approvers are asked at once.
+  text: For an `approve` step, how long to wait for one entry in `approvers` before Quorate asks the next entry. Without this key, all approvers are asked at once.
   example: 5m
 
 - key: freezes
@@ -2298,7 +2298,7 @@
   default_text: all of them
   example: 1
 - key: rules[].site
-  text: For the condition `at-site`, the site at which the primary must be. An `invariant` requires this key. Omit it in a `precondition` to let a cluster move only to the site where the clusters in `condition_clusters` already have their primaries.
+  text: For the condition `at-site`, the site at which the primary must be. An `invariant` requires this key. In a `precondition`, the key is optional. Without it, a primary can move only to the site where the clusters in `condition_clusters` already have their primaries.
   default_text: the site to which the plan moves the primary
   example: north
 - key: rules[].max_lag_time
@@ -2332,14 +2332,14 @@
   default_text: the best replica
   example: south
 - key: drills[].host
-  text: A `fence-test` drill powers off this host, which must run a replica. By default, each run picks the next replica. A `restore` drill restores the backup on this host.
+  text: For a `fence-test` drill, the replica's host to power off. By default, each run picks the next replica. For a `restore` drill, the host on which the backup is restored.
   example: db2
 - key: drills[].witness
   text: For `witness-loss`, the witness to disconnect.
   default_text: each witness in turn
   example: w3
 - key: drills[].site
-  text: For `partition` and `delay`, the site whose database hosts get the network fault. If `cluster` is set too, only that cluster's hosts at the site get the fault.
+  text: For `partition` and `delay`, the site whose database hosts are isolated or delayed. If `cluster` is set too, only that cluster's hosts at the site are affected.
   default_text: no site (only the primary's host gets the fault)
   example: south
 - key: drills[].duration
@@ -2366,7 +2366,7 @@
   default_text: for disruptive kinds, `24h` or a quarter of `interval`, whichever is shorter
   example: 2h
 - key: drills[].timeout
-  text: The time limit of the drill, up to 24h. A drill that exceeds the limit is stopped and fails. If you omit this key, the limit is the default plus the drill's `duration`.
+  text: The time limit of the drill, up to 24h. A drill that exceeds the limit is stopped and fails. If you omit this key, Quorate adds the drill's `duration` to the default limit.
   example: 45m
 - key: drills[].scenario
   text: A description of the scenario, for the report.
@@ -2384,7 +2384,7 @@
 - key: hardware_health
   text: Monitors the power supplies and the storage of each host that has a `redfish` fence device. See [Hardware health and contracts](../guides/hardware.md).
 - key: hardware_health.interval
-  text: The time between two readings of each host's BMC, from 10s to 24h. The value 0s turns the monitoring off.
+  text: How often Quorate queries each host's BMC, from 10s to 24h. The value 0s turns the monitoring off.
   typical: true
   default_text: no monitoring
   example: 5m

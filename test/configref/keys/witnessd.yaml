@@ -100,7 +100,7 @@
   default_text: "off"
   example: "10.0.1.11:5403"
 - key: qnetd.tls
-  text: Whether clients must use TLS. The value `on` offers TLS, but also accepts unencrypted connections. Unless the value is `required`, a client without a certificate can claim to be a node of any cluster.
+  text: Whether clients must use TLS. The value `on` offers TLS, but also accepts unencrypted connections. With `on` or `off`, a client without a certificate can claim to be a node of any cluster.
   values: [required, "on", "off"]
   default: required
   example: "on"
@@ -130,7 +130,7 @@
   default_text: "off"
   example: "10.0.1.11:26379"
 - key: sentinel.advertise
-  text: The `HOST:PORT` under which this witness appears in replies to `SENTINEL SENTINELS`. If `listen` is a wildcard address, the default host comes from `http.advertise`. If that key names no specific host either, the host comes from `peer.advertise`.
+  text: The `HOST:PORT` under which this witness appears in replies to `SENTINEL SENTINELS`. If `listen` is a wildcard address such as `0.0.0.0`, the default uses the host from `http.advertise`, or else from `peer.advertise`.
   default_text: the value of `listen`
   example: w1.example.org:26379
 - key: sentinel.anonymous
@@ -159,7 +159,7 @@
   required: true
   example: /etc/quorate/sentinel.key
 - key: sentinel.tls.client_ca
-  text: A PEM file with the CA that verifies client certificates (mTLS). A certificate does not replace the password or the token.
+  text: A PEM file with the CA that verifies client certificates (mTLS). A client with a certificate still needs its password or token.
   example: /etc/quorate/sentinel-ca.pem
 - key: sentinel.tls.client_cert
   text: Whether clients must present a certificate.
@@ -308,7 +308,7 @@
   text: The client secret, if the provider requires one for signing in to the web UI.
   example: CHANGE-ME
 - key: access.oidc.username_claim
-  text: The claim that contains the user name. An email address is used only if the provider has verified it.
+  text: The claim that contains the user name. If the claim is an email address, Quorate accepts it only if the identity provider has verified the address.
   default: email
   example: preferred_username
 - key: access.oidc.groups_claim
@@ -316,7 +316,7 @@
   default: groups
   example: roles
 - key: access.oidc.roles
-  text: The Quorate roles for each SSO group. To limit a role, append `cluster=NAME`, `site=NAME` or `tier=NAME`.
+  text: The Quorate roles for each SSO group. To limit a role to one cluster, site or tier, append `cluster=NAME`, `site=NAME` or `tier=NAME`.
   typical: true
   example: {dba: [operator, fencer site=north]}
 
@@ -348,7 +348,7 @@
   default: 1.5s
   example: 3s
 - key: probe.fall
-  text: A host that refuses connections on every port counts as down after this many consecutive probes.
+  text: The number of consecutive probes that a host must refuse, on every probed port, before it counts as down.
   default: 3
   example: 5
 - key: probe.clusters_per_second
@@ -364,7 +364,7 @@
   default: 5m
   example: 1m
 - key: fencing.allow_local
-  text: Lets the witness connect to its own machine, and to loopback, link-local and cloud metadata addresses. By default, the witness refuses to make these connections. Set this key only for tests, or if a fence device, alert receiver or other service has such an address.
+  text: By default, the witness refuses to connect to a fence device, alert receiver or other service on its own machine. It also refuses loopback, link-local and cloud metadata addresses. This key allows those connections. Set it only for tests, or if a device or service really has one of those addresses.
   example: true
 
 - key: audit
@@ -414,7 +414,7 @@
   text: The LED that shows the state of the witness. Use a name from `/sys/class/leds`, or `auto`.
   example: auto
 - key: hardware.ignore_vm_generation_id
-  text: Makes the witness ignore the VM generation ID, which it normally uses to detect a restored VM snapshot. Set this key only if the hypervisor also changes the ID at normal starts, or to silence the warning that the VM has no such ID.
+  text: Makes the witness ignore the VM generation ID, which it normally uses to detect a restored VM snapshot. Set this key only if your hypervisor changes the ID even when the VM starts normally, or to silence the warning that the VM has no generation ID.
   example: true
 
 - key: log
