@@ -64,8 +64,8 @@ func (s *Server) CheckAddress(ctx context.Context, addr netip.Addr) error {
 	})
 	// The rate limit truncates replies, which also shows that the server is running.
 	if !hasOwnID && !reply.Truncated {
-		return errors.New("another DNS server on this machine answers the queries that should reach the witness " +
-			"at " + target.String())
+		return errors.New("another DNS server on this machine answers at " + target.String() +
+			", instead of the witness")
 	}
 	return nil
 }

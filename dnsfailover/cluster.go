@@ -173,7 +173,8 @@ func (b *clusterBuilder) memberSets(primary RolePolicy) []RRset {
 			err = checkName(owner, false)
 		}
 		if label == rolePrimary || label == roleReplica || strings.HasPrefix(label, "_") {
-			err = fmt.Errorf("the name %q is reserved for the DNS names that Quorate generates", label)
+			err = fmt.Errorf("the name %q is reserved. "+
+				"Quorate uses `primary`, `replica` and names that start with an underscore for its own records", label)
 		}
 		if err != nil {
 			b.errs = append(b.errs, fmt.Errorf("cluster %q: member %q gets no DNS name: %w", b.view.Name, t.Name, err))

@@ -55,7 +55,7 @@ func newMetrics(
 		refused: prometheus.NewCounter(prometheus.CounterOpts(opts("tcp_rejected_total",
 			"Number of TCP connections to the DNS server that were rejected because too many were open."))),
 		viewHasErrors: gauge("view_has_errors",
-			"1 if the DNS data being served has errors, otherwise 0. The log of the witness lists them."),
+			"1 if the DNS data being served has errors, otherwise 0. The log of the witness lists the errors."),
 		index: gauge("view_index", "Raft log index of the DNS data being served."),
 		tcpConns: gauge("tcp_connections",
 			"Number of open TCP connections to the DNS server."),

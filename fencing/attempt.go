@@ -349,12 +349,12 @@ func (a *attempt) failureError(cause error) error {
 			cause, cmp.Or(clipText(a.lastReading.Raw, maxText), "unknown"), a.commandCount)
 	}
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The state off does not count, because no power-off command was accepted. "+
-			"The host may only be rebooting and could start again", cause)
+		cause = fmt.Errorf("%w. The device reports off, but no power-off command is known to have taken effect. "+
+			"The host may just be rebooting and could start again", cause)
 	}
 	state := string(a.lastReading.State)
 	if a.lastReading.State == PowerTransition {
-		state = "may still change"
+		state = "neither on nor off, and may still change"
 	}
 	details := ""
 	if raw := a.lastReading.Raw; raw != "" && !strings.EqualFold(raw, state) {

@@ -45,7 +45,7 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		}
 		if err := host.checkLevel(ctx, i+1, true); err != nil {
 			op.failureReasons = append(op.failureReasons, fmt.Sprintf(
-				"Fencing level %d (%s) reports off, but the power-off is not confirmed: %v",
+				"Fencing level %d (%s) reports off, but the host is not confirmed off. Reason: %v",
 				i+1, joinDeviceNames(level), err))
 			continue
 		}
@@ -268,7 +268,7 @@ func describeConfirmation(runs []*deviceRun) string {
 		return fmt.Sprintf("%d times in a row", offReadings)
 	}
 	if watched {
-		return fmt.Sprintf("for the required %v. It was already reporting off before this fence command", linger)
+		return fmt.Sprintf("for the required %v, including time before the power-off command was sent", linger)
 	}
 	return fmt.Sprintf("for %v after the command", linger)
 }

@@ -120,9 +120,8 @@ func (r *Report) findProblems(watchdogRequired bool, known ...HardwareProblem) [
 		out = append(out, HardwareProblem{
 			Text: fmt.Sprintf("the appliance rebooted because the witness was unhealthy (reboots in a row: %d). "+
 				"The appliance waits longer before each further reboot", r.Restarts),
-			NextStep: "if the setting `syslog` is configured, check the syslog server. Look for the console output " +
-				"from before the reboot. " +
-				"If the reboots continue, install another Quorate version or replace the machine",
+			NextStep: "if the appliance forwards its log to a syslog server, look there for errors from before the " +
+				"reboot. If the reboots continue, install another Quorate version or replace the machine",
 		})
 	}
 	if r.Disk != nil {
@@ -178,7 +177,7 @@ func findDiskProblems(disk *Disk) []HardwareProblem {
 		out = append(out, HardwareProblem{
 			Severe: true,
 			Text:   fmt.Sprintf("disk %s is worn out (%d%% of its rated life used)", disk.Name, disk.WearPercent),
-			NextStep: "replace the disk. Set up a new witness on a new disk, and then swap it for this witness with " +
+			NextStep: "set up a new witness on a new disk, and then replace this witness with the new one by running " +
 				"`witnessctl witness replace`",
 		})
 	}

@@ -35,7 +35,8 @@ func validateResidency(v *host.Validator, cfg *Config) {
 			}
 			members := recovery.MembersAt(cfg, cfg.Cluster(name), to)
 			if len(members) > 0 && !slices.ContainsFunc(members, r.Allows) {
-				v.Add(path, "the target %q cannot become the primary of cluster %q: %s. Choose another target",
+				v.Add(path, "the target %q cannot become the primary of cluster %q. "+
+					"The target is not eligible, because %s. Choose another target",
 					to, name, r.Check(members[0]))
 			}
 		}

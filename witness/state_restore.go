@@ -110,8 +110,9 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 		return index, nil
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
-	return 0, fmt.Errorf("cannot restore, because the clock (%s) is behind the time of a previous restore. DNS "+
-		"serial numbers would go backward. If the clock is wrong, correct it. Otherwise the previous restore "+
+	return 0, fmt.Errorf("cannot restore, because the clock (%s) is behind the time of a previous restore. "+
+		"Quorate derives DNS serial numbers from the time of a restore, so they would go backward. "+
+		"If the clock is wrong, correct it. If the clock is right, the previous restore "+
 		"may have used a future time. In that case, pass --clock with %s or later, even if that is in the future",
 		format(now), format(reached.Add(time.Second)))
 }

@@ -47,7 +47,8 @@ func runDiskCommand(args []string) error {
 		"directory with the Secure Boot keys that 'mkimage keys' created. "+
 			"These keys sign the image and are enrolled in the firmware")
 	board := f.String("board", "",
-		"build an SD card image for this board. Only rpi (Raspberry Pi) is supported. Run 'image/rpi.sh out/rpi' first")
+		"build an SD card image for the given board. Only rpi (Raspberry Pi) is supported. Run 'image/rpi.sh "+
+			"out/rpi' first")
 	boot := f.String("boot", "", "directory with files to copy to the boot partition, such as appliance.yaml")
 	format := f.String("format", "",
 		"additional image formats for virtual machines, separated by commas: qcow2, ova, vhdx")

@@ -26,8 +26,8 @@ func runKeysCommand(args []string) error {
 	owner := f.String("owner", "Quorate", "owner name that the firmware shows for the keys")
 	var trust []*x509.Certificate
 	f.Func("trust", "additional certificate file (PEM or DER) to trust; can be repeated. "+
-		"Add Microsoft's certificate if the machine has expansion cards with their own "+
-		"firmware", func(file string) error {
+		"Add Microsoft's certificate if the machine has expansion cards, because their "+
+		"firmware is usually signed by Microsoft", func(file string) error {
 		raw, err := os.ReadFile(file)
 		if err != nil {
 			return err

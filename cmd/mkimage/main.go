@@ -43,8 +43,8 @@ func run() error {
 	}
 	flag.Parse()
 	if flag.NArg() > 0 {
-		return fmt.Errorf("unknown command %q. Use disk or keys, or no command to build an OCI image. "+
-			"Run `mkimage -help` for examples", flag.Arg(0))
+		return fmt.Errorf("unknown command %q. The commands are `disk` and `keys`. "+
+			"To build an OCI image, run `mkimage` without a command. Run `mkimage -help` for examples", flag.Arg(0))
 	}
 	if *out == "" {
 		*out = filepath.Join("out", "quorate-"+*arch+".oci.tar")

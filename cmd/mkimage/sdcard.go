@@ -17,7 +17,7 @@ func buildSDCard(
 ) error {
 	parts := "out/" + board
 	if board != "rpi" || appliance.Arch != "arm64" {
-		return fmt.Errorf("unsupported board %q with architecture %s. Only rpi with arm64 is supported. "+
+		return fmt.Errorf("unsupported board %q with architecture %s. Use `-board rpi -arch arm64`. "+
 			"Most other boards can boot the UEFI image", board, appliance.Arch)
 	}
 	if appliance.SecureBoot != nil {

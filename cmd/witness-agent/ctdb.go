@@ -16,7 +16,7 @@ func ctdbLockCommand() *cobra.Command {
 		Use:   "ctdb-lock",
 		Short: "Hold the cluster lock of Samba CTDB while this node holds the lease",
 		Long: `CTDB runs this command if ctdb.conf contains "cluster lock = !/usr/sbin/witness-agent ctdb-lock".
-The node must also run "witness-agent run" with a lease that has a ctdb section.
+The node must also run "witness-agent run" with a lease whose configuration has a "ctdb" section.
 
 CTDB reads the result from standard output, not from the exit code. The output is 0 if the command has taken the
 lock, 1 if the lock is not available, or 3 after an error. Only CTDB's recovery daemon can get the lock.
@@ -43,7 +43,7 @@ func ctdbEventCommand() *cobra.Command {
 		Long: `CTDB runs this command through the event script 10.quorate.script. Only these events are handled:
 
   takeip     wait until no other node has the address and the agent has added it
-  releaseip  tell the agent to stop keeping the address on this node
+  releaseip  tell the agent that this node must give up the address
   monitor    fail if the agent is not running
 
 Exit codes:
@@ -64,7 +64,7 @@ func ctdbCheckCommand() *cobra.Command {
 		Use:   "ctdb-check",
 		Short: "List the unsafe settings of Samba CTDB on this node, without changing anything",
 		Long: `The command reads CTDB's configuration files and smb.conf. Neither CTDB nor the agent has to be running.
-While there are errors, the agent does not start CTDB and does not acquire the lease.
+Until you fix the errors that it lists, the agent neither starts CTDB nor acquires the lease.
 
 Exit codes:
   0  no errors were found (there may be warnings)

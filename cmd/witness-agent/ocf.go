@@ -23,7 +23,7 @@ func ocfCommand() *cobra.Command {
 		Use:   "ocf ACTION",
 		Short: "Run an action of the Pacemaker resource agent ocf:quorate:lease",
 		Long: `Pacemaker calls this command through /usr/lib/ocf/resource.d/quorate/lease. It passes the parameters
-lease and state_dir in the environment.
+"lease" and "state_dir" in the environment.
 
 Actions:
   start         wait until "witness-agent run" holds the lease on this node
@@ -36,7 +36,7 @@ Exit codes, as defined by OCF:
   0  success (monitor: the resource is running)
   1  the action failed
   3  the action is unknown
-  6  the parameter lease is missing or invalid
+  6  the parameter "lease" is missing or invalid
   7  monitor: the resource is not running`,
 		Example: "  witness-agent ocf meta-data\n  OCF_RESKEY_lease=shop witness-agent ocf monitor",
 		Args:    cobra.ExactArgs(1),

@@ -120,8 +120,8 @@ func (o *proxyOptions) configureTLS(p *proxy.Proxy) error {
 	if _, err := pair.Leaf.Verify(x509.VerifyOptions{
 		Roots: pool, CurrentTime: pair.Leaf.NotAfter, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	}); err != nil {
-		return fmt.Errorf("the witnesses would reject the certificate in %s. "+
-			"The certificate cannot be verified with the CA in %s: %w", o.cert, o.ca, err)
+		return fmt.Errorf("the witnesses would reject the certificate given with --cert. "+
+			"The certificate in %s cannot be verified with the CA in %s: %w", o.cert, o.ca, err)
 	}
 	p.Cluster = name
 	p.TLS = client.TLSConfig(pool, pair, func(s string) { p.Log.Warn(s) })

@@ -107,7 +107,7 @@ func checkLeasesHeld(c *cobra.Command, dir string, leases []string, output strin
 					"seconds_left": left.Seconds(),
 				})
 		} else if state.HoldsLease {
-			line := fmt.Sprintf("%s holds the lease %s in epoch %d for at least another %.1f s",
+			line := fmt.Sprintf("member %s holds the lease %s in epoch %d for at least another %.1f s",
 				state.Member, name, state.Epoch, left.Seconds())
 			fmt.Fprintln(c.OutOrStdout(), escape.Line(line))
 		}

@@ -39,7 +39,8 @@ func storagePreflightCommand() *cobra.Command {
 		Use:   "storage-preflight {gluster VOLUME | ceph}",
 		Short: "Check the state and the settings of a GlusterFS volume or a Ceph stretch cluster",
 		Long: `Run this command on a storage host. It changes no settings, and does not need the witnesses.
-It does not know the hosts' sites. To check those, add the storage to Quorate and run 'witnessctl risk'.
+It cannot check how the hosts are spread across sites. For that check, add the storage to Quorate
+and run 'witnessctl risk'.
 
 Exit codes:
   0  the storage is healthy, and no unsafe setting was found

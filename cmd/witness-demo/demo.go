@@ -111,7 +111,7 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 	d.printLine("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs have been tested.")
 	d.printLine("The clusters orders and accounts have their primaries at site2 and site3.")
 	if d.opts.SkipFailure {
-		d.printLine("A switchover drill of accounts is running.")
+		d.printLine("A switchover drill of the cluster accounts is running.")
 		d.runDrill(ctx)
 		return d.keepRunning(ctx)
 	}
@@ -131,7 +131,7 @@ func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {
 // awaitBrowserAndDrill runs the drill while it waits for the user to open the web UI. The drill
 // must end before the site fails, because the witnesses abort a drill when a real failure occurs.
 func (d *demo) awaitBrowserAndDrill(ctx context.Context) {
-	d.printLine("Open the web UI to watch a switchover drill of the cluster `accounts`, followed by a site failure. "+
+	d.printLine("Open the web UI to watch a switchover drill of the cluster accounts, and then a site failure. "+
 		"The demo waits up to %s for you to open the UI.", d.opts.BrowserWait)
 	var browser sync.WaitGroup
 	defer browser.Wait()

@@ -22,7 +22,8 @@ func (d *demo) failSite(ctx context.Context) error {
 	retry.Sleep(ctx, 2*time.Second) // The clients write for a while, and the witnesses see both hosts.
 	if d.opts.HoldPromotion {
 		next.member.isHeld.Store(true)
-		d.printLine("The promotion waits until you run this command:\n  curl -X POST %s/promote", d.url)
+		d.printLine("The failover will pause before the promotion. To continue it, run:\n"+
+			"  curl -X POST %s/promote", d.url)
 	} else if d.isUIOpened.Load() {
 		next.member.isSlow.Store(true)
 		d.printLine("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
@@ -55,13 +56,13 @@ func (d *demo) failSite(ctx context.Context) error {
 		return err
 	}
 	if after.LastRelease == nil || after.LastRelease.Evidence != api.EvidenceSyncReplication {
-		recorded := "the witnesses do not report which method was used"
+		recorded := "The witnesses do not report which method they used"
 		if after.LastRelease != nil {
-			recorded = fmt.Sprintf("it did not. The witnesses recorded the method %q instead",
+			recorded = fmt.Sprintf("The witnesses recorded the method %q instead",
 				after.LastRelease.Evidence)
 		}
 		return fmt.Errorf("the demo FAILED. The failover should have relied on synchronous replication to prevent "+
-			"split-brain, but %s. Please report this, unless you stopped or started part of the demo yourself",
+			"split-brain. %s. Please report this, unless you stopped or started part of the demo yourself",
 			recorded)
 	}
 	if err := d.printTimeline(run, cut, after.LastRelease.Evidence); err != nil {
@@ -131,7 +132,7 @@ func (d *demo) printTimeline(run *api.Transition, cut time.Time, evidence api.Ev
 	} {
 		phase := run.Phase(step.phase)
 		if phase == nil {
-			return fmt.Errorf("the demo FAILED. The failover history lacks this expected step: %s", step.text)
+			return fmt.Errorf("the demo FAILED. The history of the failover has no %q phase", step.phase)
 		}
 		d.printAt(phase.Time.Sub(cut), step.text)
 	}

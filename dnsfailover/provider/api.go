@@ -101,8 +101,8 @@ func (a *api) classifyErrorResponse(response *http.Response, raw []byte) error {
 				after, text).Error(),
 		}
 	case code == http.StatusUnauthorized || code == http.StatusForbidden:
-		return a.errorf("the provider rejected the credentials, or the credentials lack permission "+
-			"for this request: %s", text)
+		return a.errorf("the provider rejected the credentials, or they lack permission for this request. "+
+			"Response: %s", text)
 	case code == http.StatusNotFound:
 		return fmt.Errorf("%w by %w", errNotFound, a.errorf("%s", text))
 	case code/100 == 4:

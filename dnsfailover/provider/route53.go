@@ -110,9 +110,13 @@ func (p *route53) findZone(ctx context.Context, name string) (string, error) {
 			ids = append(ids, strings.TrimPrefix(aws.ToString(zone.Id), "/hostedzone/"))
 		}
 	}
-	if len(ids) != 1 {
-		return "", p.errorf("cannot identify the Route 53 zone. The AWS account has %d public hosted zones named %s "+
-			"(IDs: %v), but exactly one is required. Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
+	if len(ids) == 0 {
+		return "", p.errorf("the AWS account has no public hosted zone named %s. "+
+			"Check the zone name, or set `zone_id` to the ID of the hosted zone", name)
+	}
+	if len(ids) > 1 {
+		return "", p.errorf("the AWS account has %d public hosted zones named %s. "+
+			"Set `zone_id` to the ID of the right one: %s", len(ids), name, strings.Join(ids, ", "))
 	}
 	return ids[0], nil
 }

@@ -59,8 +59,8 @@ var (
 	machineProfile = agentProfile{evidence: fencing.EvidenceObservedOff, risk: riskLow}
 	ipmiProfile    = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, restrictedOptions: []string{"method"},
-		riskReason: "This agent cannot verify a power cycle, so Quorate does not allow its option method=cycle. No " +
-			"action is needed",
+		riskReason: "With the option method=cycle, this agent cannot confirm that the host was off. " +
+			"Quorate does not allow that option, so no action is needed",
 	}
 	cloudProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium,

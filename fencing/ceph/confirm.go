@@ -191,8 +191,9 @@ func (d *Device) confirmPeering(ctx context.Context, m *osdMap, pools map[int]bo
 		hasPeered := slices.Contains(states, "active") || slices.Contains(states, "peered")
 		usesDownOSD := slices.ContainsFunc(group.Acting, func(id int) bool { return !isUp[id] })
 		if !hasPeered || usesDownOSD || slices.Contains(states, "stale") {
-			return fmt.Errorf("an OSD marked down may still accept writes to PG %s "+
-				"(%s)", group.PGID, group.State)
+			return fmt.Errorf("an OSD marked down may still accept writes to PG %s. "+
+				"Such an OSD may be running without knowing that the host is blocklisted. PG state: %s",
+				group.PGID, group.State)
 		}
 	}
 	if len(unreported) > 0 {

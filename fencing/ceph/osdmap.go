@@ -87,8 +87,9 @@ func (m *osdMap) checkNoRange(addresses []netip.Addr) error {
 		_, bits, _ := strings.Cut(entry, "/")
 		network, err := netip.ParsePrefix(parseIP(entry).String() + "/" + bits)
 		if err == nil && slices.ContainsFunc(addresses, network.Contains) {
-			return newPermanentError("the host is in the blocklisted network %s. "+
-				"To remove that entry, run `ceph osd blocklist range rm %[1]s`", network)
+			return newPermanentError("the host cannot be unfenced while it is in the blocklisted network %s. "+
+				"Quorate does not remove that blocklist entry, because it also applies to other hosts. "+
+				"To remove it yourself, run `ceph osd blocklist range rm %[1]s`", network)
 		}
 	}
 	return nil

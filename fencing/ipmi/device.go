@@ -79,7 +79,7 @@ func (d *Device) readChassisStatus(ctx context.Context) (fencing.Reading, *chass
 	case status.PowerControlFault && d.wasOnWithoutFault:
 		// A new fault means that the power-off failed, so the state stays unknown. An older fault
 		// is tolerated, because it may come from a machine that fails to start.
-		reading.Raw = "contradictory: the BMC reports off and that the power-off failed"
+		reading.Raw = "the BMC reports off, but also that the power-off failed"
 	default:
 		reading.State, reading.Raw = fencing.PowerOff, "off"
 	}

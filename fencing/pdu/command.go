@@ -98,8 +98,9 @@ func (d *Device) checkSafeToWrite(ctx context.Context) error {
 			return err
 		}
 		if n, ok := integerValue(values[0]); ok && n >= 1 && n <= maxMarkValue {
-			return d.wrapError(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). On "+
-				"this PDU, any command would also trigger that action. Run or cancel the action on the PDU first",
+			return d.wrapError(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
+				"This PDU runs the pending actions of all outlets whenever it receives a command. "+
+				"Run or cancel the action on the PDU first",
 				o.row, n))
 		}
 	}

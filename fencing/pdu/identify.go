@@ -18,8 +18,8 @@ import (
 func (d *Device) verifyIdentity(ctx context.Context, id gosnmp.SnmpPDU, name string) error {
 	objectID, ok := parseSysObjectID(id)
 	if !ok {
-		return d.wrapError(errors.New("cannot identify the PDU because it reports no sysObjectID (the SNMP " +
-			"identifier of its model)"))
+		return d.wrapError(errors.New("cannot identify the PDU because it reports no sysObjectID. " +
+			"That SNMP value tells Quorate which model the PDU is"))
 	}
 	// The configured model must be among the built-in models that match the sysObjectID most
 	// specifically. A custom model only has to match. All of d.variants have the name of the

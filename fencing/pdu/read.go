@@ -232,7 +232,7 @@ func (d *Device) decodeOutlet(i int, row []gosnmp.SnmpPDU) (fencing.PowerState, 
 		// An unreadable auxiliary column makes the state unknown, unless the column is a meter.
 		// Only meters have a maxValue.
 		case !ok && col.aux.maxValue == 0:
-			return fencing.PowerUnknown, raw + " " + col.aux.description + "?", nil
+			return fencing.PowerUnknown, raw + ", but a second status value is unreadable", nil
 		case ok && col.aux.contradictsOff(number):
 			return col.aux.state, raw + " " +
 				strings.Replace(col.aux.description, "%d", strconv.FormatInt(number, 10), 1), nil

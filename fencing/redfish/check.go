@@ -90,8 +90,8 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 		}
 	}
 	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
-		"minutes. A BMC can wrongly report off just after it restarts. Without the uptime, Quorate waits before " +
-		"it trusts such a report. "
+		"minutes. A BMC can wrongly report off just after it restarts. Without the uptime, Quorate cannot rule " +
+		"out a restart, so it waits before it accepts that the host is off. "
 	switch {
 	case isForbidden(err):
 		ready.AddWarning(problem+"The BMC denied access to its uptime (HTTP 403). Allow user %q to read the BMC's "+

@@ -201,7 +201,7 @@ func TestFaults(t *testing.T) {
 		},
 		"starting": {
 			faults: faultList(simulated.ReportsStarting, simulated.IgnoreActions),
-			want:   want{unknown, "On", "but Status.State is Starting"},
+			want:   want{unknown, "On", "may be booting (Status.State is Starting)"},
 		},
 		"202 with a task": {
 			config: simulated.Config{PowerDelay: 400 * time.Millisecond},

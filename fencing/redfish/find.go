@@ -104,8 +104,8 @@ func (d *Device) chooseSystem(all []listedSystem) (string, error) {
 		return found[0].path, nil
 	case len(found) <= 1 && len(unreadable) > 0:
 		// The path comes first because the evidence keeps only the start of this text.
-		return "", fmt.Errorf("%w: %s cannot be read, "+
-			"so Quorate cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
+		return "", fmt.Errorf("%w: %s cannot be read. "+
+			"As a result, Quorate cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
 			errUnexpectedResponse, unreadable[0].path, len(all), d.selectionHint(), unreadable[0].err)
 	case d.isPinned() && len(found) == 0:
 		settings := strings.Join(d.pinnedSettings(), " and ")

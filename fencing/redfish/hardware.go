@@ -130,7 +130,7 @@ func (w *walker) fetch(link string) jsonObject {
 		return nil
 	}
 	if w.stopReason == nil && w.requests == maxHardwareRequests {
-		w.stopReason = fmt.Errorf("the witness's limit of %d Redfish resources was reached",
+		w.stopReason = fmt.Errorf("the witness reads at most %d Redfish resources in one hardware check",
 			maxHardwareRequests)
 	}
 	if w.stopReason != nil {
@@ -194,7 +194,7 @@ func (w *walker) fetchMembers(link string) []jsonObject {
 	var links []string
 	for page := 0; link != ""; page++ {
 		if page == maxPages {
-			w.addError("Quorate's page limit was reached in the list " + link)
+			w.addError("the BMC returned more pages than Quorate reads for the list " + link)
 			break
 		}
 		collection := w.fetch(link)

@@ -69,8 +69,8 @@ func (d *Device) verifyIdentity(sys system) error {
 			fencing.ErrPermanent, describeSystem(d.systemPath, sys), strings.Join(d.pinnedSettings(), " and no "))
 	}
 	if sys.isNetworkCard() {
-		return fmt.Errorf("%w: %s is a network card with its own BMC, not the host. "+
-			"Set `url` to the BMC of the host, and set `system` to the host's Redfish path",
+		return fmt.Errorf("%w: the system to fence is a network card with its own BMC, not the host. "+
+			"Set `url` to the BMC of the host, and set `system` to the host's Redfish path. The network card is %s",
 			fencing.ErrPermanent, describeSystem(d.systemPath, sys))
 	}
 	return nil

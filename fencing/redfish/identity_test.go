@@ -109,7 +109,7 @@ func TestCheck(t *testing.T) {
 			ready:   true,
 			mention: "not verified",
 		},
-		"not pinned":   {change: func(c *redfish.Config) { c.Serial = "" }, ready: true, mention: "not pinned"},
+		"not pinned":   {change: func(c *redfish.Config) { c.Serial = "" }, ready: true, mention: "the right machine"},
 		"wrong serial": {change: func(c *redfish.Config) { c.Serial = "SN9" }, mention: "wrong machine"},
 		"pins are unknown": {
 			config:  withSystems(simulated.System{SerialNumber: "", HostName: "x"}),

@@ -175,7 +175,11 @@ func findMemberByID(noun, name string, members []string) (string, error) {
 			found = append(found, m)
 		}
 	}
-	if len(found) != 1 {
+	if len(found) == 0 {
+		return "", fmt.Errorf("%w: %s %q was not found. Correct the device settings. Available IDs: %s",
+			fencing.ErrPermanent, noun, name, joinIDs(members))
+	}
+	if len(found) > 1 {
 		return "", fmt.Errorf("%w: the PDU has %d matches for %s %q, but exactly one is required. "+
 			"Correct the device settings. Available IDs: %s",
 			fencing.ErrPermanent, len(found), noun, name, joinIDs(members))

@@ -50,7 +50,7 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 		}
 		reasons = append(reasons, err.Error())
 	}
-	problem := "the identity of the machine is not pinned in the device settings"
+	problem := "Quorate cannot verify that this fence device controls the right machine"
 	if len(reasons) > 0 {
 		problem += ". The configured " + strings.Join(reasons, ". The configured ")
 	}
@@ -64,13 +64,13 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 	switch {
 	case d.lastSystem.uuid == "" && d.lastSystem.serial == "" && d.lastSystem.power != "On":
 		return []string{
-			problem + ". The machine reports no UUID or serial number while it is off. To get a value to pin, run " +
-				"`witnessctl fence test` again when the machine is on",
+			problem + ". The machine reports no UUID or serial number while it is off. To get a value for the " +
+				"setting `uuid` or `serial`, run `witnessctl fence test` again when the machine is on",
 		}
 	case len(suggestions) > 0:
 		return []string{
-			problem + ". Set " + strings.Join(suggestions, " or ") + " so that a swapped board or cable cannot cause " +
-				"the wrong machine to be fenced",
+			problem + ". Set " + strings.Join(suggestions, " or ") + " in the device settings, so that a swapped " +
+				"board or cable cannot cause the wrong machine to be fenced",
 		}
 	case d.config.CertSHA256 == "" && d.config.SPKISHA256 == "":
 		return []string{fmt.Sprintf("%s. The machine reports no unique identifier, so pin its BMC's TLS certificate "+

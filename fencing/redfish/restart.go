@@ -48,7 +48,7 @@ func (d *Device) checkOffIsCredible(sys system) error {
 		return nil
 	}
 	if sys.state == "Starting" {
-		return errors.New(sys.power + ", but Status.State is Starting")
+		return errors.New(sys.power + ", but the system may be booting (Status.State is Starting)")
 	}
 	if d.bmcStartedAt.IsZero() {
 		var uptime time.Duration
@@ -63,13 +63,13 @@ func (d *Device) checkOffIsCredible(sys system) error {
 			if uptimeFailures.record(d.config).isPermanent() {
 				return nil
 			}
-			return fmt.Errorf("%s, but a BMC can be wrong just after it restarts, and its uptime is unreadable: %w",
-				sys.power, d.uptimeErr)
+			return fmt.Errorf("%s, but this may be wrong if the BMC has just restarted. "+
+				"The BMC's uptime cannot be read: %w", sys.power, d.uptimeErr)
 		}
 		d.bmcStartedAt = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.bmcStartedAt); since < bmcSettleTime {
-		return fmt.Errorf("%s, but unreliable because the BMC restarted %v ago",
+		return fmt.Errorf("%s, but this may be wrong because the BMC restarted %v ago",
 			sys.power, since.Round(time.Second))
 	}
 	return nil

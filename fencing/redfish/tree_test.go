@@ -158,8 +158,8 @@ func TestRecordedResourceTrees(t *testing.T) {
 			unready: true,
 		},
 		"H: a GPU board is no choice": {tree: "gpu-board", goes: "Node", checked: `serial "NODE-1"`},
-		"H: nor while it is silent":   {tree: "gpu-board", off: "Node", goes: "Node", checked: "not pinned"},
-		"H: a network card put in":    {tree: "card-beside-server", goes: "1", checked: "not pinned"},
+		"H: nor while it is silent":   {tree: "gpu-board", off: "Node", goes: "Node", checked: "the right machine"},
+		"H: a network card put in":    {tree: "card-beside-server", goes: "1", checked: "the right machine"},
 		"H: the board itself": {
 			tree:    "gpu-board",
 			pin:     redfish.Config{System: path + "HGX_Baseboard_0"},

@@ -117,7 +117,7 @@ func parseShellyGen2Telemetry(response, _ []byte, _ int) (result telemetry) {
 	}
 	for _, err := range result.errors {
 		if strings.HasSuffix(err, "voltage") && !status.Result.Output {
-			result.pendingSwitch = "may turn on when mains " + err + " ends"
+			result.pendingSwitch = "it may turn on when the mains " + err + " ends"
 		}
 	}
 	return result

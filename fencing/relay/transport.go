@@ -120,7 +120,7 @@ func (d *Device) connectionError(ctx context.Context, err error) error {
 	var chain *tls.CertificateVerificationError
 	switch {
 	case errors.As(err, &chain), errors.Is(err, errPinMismatch):
-		return fmt.Errorf("%w: cannot connect securely to the relay at %s: %w",
+		return fmt.Errorf("%w: cannot connect securely to the relay at %s. Cause: %w",
 			fencing.ErrPermanent, d.origin.Host, err)
 	case ctx.Err() != nil:
 		return fmt.Errorf("the HTTP request to the relay at %s failed: %w", d.origin.Host, context.Cause(ctx))

@@ -90,8 +90,9 @@ func (c *EC2Config) checkCredentials(errs *options.Errors, trust options.TLSOpti
 			"Choose one kind of credentials")
 	}
 	if c.URL != "" || trust != (options.TLSOptions{}) {
-		errs.Add("instance_role: this setting works only with the standard AWS endpoint. This protects the " +
-			"credentials. Remove `url`, `ca_file` and `cert_sha256`, or use an access key")
+		errs.Add("instance_role: this setting works only with the standard AWS endpoint. This restriction keeps the " +
+			"role's credentials from being sent to another server. Remove `url`, `ca_file` and `cert_sha256`, or use " +
+			"an access key")
 	}
 }
 

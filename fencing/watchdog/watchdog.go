@@ -66,9 +66,9 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 // Off does nothing and returns a [fencing.ErrPermanent] error that tells the operator how long the
 // host needs to fence itself.
 func (d *Device) Off(context.Context) error {
-	return fmt.Errorf("%w: only the host itself can trigger its watchdog. The host should reset %v after its last "+
-		"lease renewal, but the witnesses cannot confirm the reset. To allow failover without confirmation, set "+
-		"`on_unconfirmed_fencing: lease-expiry` for the cluster",
+	return fmt.Errorf("%w: the witnesses cannot power off a host through its watchdog. The watchdog should reset the "+
+		"host within %v of the host's last lease renewal, but the witnesses cannot confirm the reset. To allow "+
+		"failover without confirmation, set `on_unconfirmed_fencing: lease-expiry` for the cluster",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 

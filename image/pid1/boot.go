@@ -126,7 +126,7 @@ func run(ctx context.Context) (*supervisor, error) {
 	context.AfterFunc(ctx, func() { sup.transitionStartedAt.Store(sup.uptimeSeconds()) })
 	logSecureBootState()
 	logIfError("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
-		"The appliance cannot listen for these commands",
+		"The appliance cannot open the socket that receives these commands",
 		sup.serveWitnessRequests(ctx, settings.WitnessSocket, shutDown))
 	return sup, sup.configureAndRunWitness(ctx, drivers)
 }

@@ -178,7 +178,7 @@ func (c *clockSyncer) syncOnce(ctx context.Context) bool {
 	}
 	if err != nil {
 		reportProblem("time", hw.HardwareProblem{
-			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s). Cause: %v",
+			Text: fmt.Sprintf("cannot synchronize the clock. Time servers: %s. Cause: %v",
 				strings.Join(servers, ", "), err),
 			NextStep: nextStep,
 		})

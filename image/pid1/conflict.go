@@ -127,9 +127,10 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("no response from %v on interface %s. The switch port may not be forwarding traffic yet. "+
-				"The appliance waits up to %s for a response. It then uses the address %s if that address is free",
-				neighbors, link.Attrs().Name, switchPortDelay, addr)
+			logf("the switch port of interface %s may not be forwarding traffic yet. There is no response from %v. "+
+				"The appliance waits up to %s for a response, so that it can check whether another machine has the "+
+				"address %s",
+				link.Attrs().Name, neighbors, switchPortDelay, addr)
 			logged = true
 		}
 	}

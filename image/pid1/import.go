@@ -37,9 +37,9 @@ const (
 )
 
 var (
-	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. A new setup " +
-		"erases the witness's data. If you want to erase it, put a file named factory-reset on the boot partition " +
-		"(QUORATE)")
+	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. To set it up " +
+		"again, you must first erase the witness's identity and data. To erase them, put a file named factory-reset " +
+		"on the boot partition (QUORATE)")
 	seedLabels = []string{"cidata", "CIDATA"}
 )
 

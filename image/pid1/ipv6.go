@@ -145,8 +145,8 @@ func acquireIPv6Address(
 				// The kernel runs duplicate address detection only once per address. Remove the
 				// address, so that the next attempt runs it again.
 				_ = netlink.AddrDel(link, &netlink.Addr{IPNet: ipNet(witnessPrefix)})
-				return config, fmt.Errorf("another machine is using %s, "+
-					"the address at which the other witnesses contact this witness",
+				return config, fmt.Errorf("another machine is using this witness's address %s. The other witnesses "+
+					"contact this witness at that address",
 					witnessAddr)
 			}
 			return config, errors.New("an IPv6 router responds, but this machine received no address")

@@ -132,13 +132,17 @@ func pickInterface(ifaces []netlink.Link, want string) (netlink.Link, error) {
 		}
 		seen = append(seen, fmt.Sprintf("%s (%s)", attrs.Name, attrs.HardwareAddr))
 	}
+	if len(seen) == 0 {
+		seen = []string{"none"}
+	}
 	if want != "" {
-		return nil, fmt.Errorf("network interface %s does not exist (available: %s)", want, strings.Join(seen, ", "))
+		return nil, fmt.Errorf("network interface %s does not exist. Interfaces found: "+
+			"%s", want, strings.Join(seen, ", "))
 	}
 	if unknownState != nil {
 		return unknownState, nil
 	}
-	return nil, fmt.Errorf("no network interface has a link (available: %s)", strings.Join(seen, ", "))
+	return nil, fmt.Errorf("no network interface has a link. Interfaces found: %s", strings.Join(seen, ", "))
 }
 
 // ensureBond creates an active-backup bond if necessary, adds the configured interfaces to it, and

@@ -38,7 +38,7 @@ func TestAddressConflict(t *testing.T) {
 			must.NoError(l.T, err)
 			kernelLog = console
 			l.startNetwork("", fixed)
-			l.waitFor("The switch port", func() string { said, _ := os.ReadFile(console.Name()); return string(said) })
+			l.waitFor("the switch port", func() string { said, _ := os.ReadFile(console.Name()); return string(said) })
 			l.runOnSwitch("ip link set p0 master sw0")
 			l.expectConflict("has the address " + own)
 		})

@@ -61,7 +61,7 @@ func (s *machineSettings) maintainNetwork(
 		if err != nil || ctx.Err() != nil {
 			return context.Cause(roundCtx)
 		}
-		logf("reconfiguring the network because %v", context.Cause(roundCtx))
+		logf("reconfiguring the network. Cause: %v", context.Cause(roundCtx))
 		logIfError("cannot reset the network configuration", clearNetwork())
 		retry.Sleep(ctx, linkPollInterval)
 	}

@@ -85,7 +85,7 @@ func cloudNetwork(seed fs.FS) (map[string]string, error) {
 // listInterfaces returns the interfaces of either version of the format, converted to version 2. It
 // returns an error for bonds, VLANs, bridges and other unsupported entries.
 func (n *networkConfig) listInterfaces() (ifaces []cloudInterface, err error) {
-	const unsupportedFormat = "network-config on the cloud-init (NoCloud) disk contains an unsupported entry (%s). " +
+	const unsupportedFormat = "the file network-config on the cloud-init disk contains an unsupported entry (%s). " +
 		"Configure the network under the key `quorate` in user-data instead"
 	if len(n.Bonds)+len(n.VLANs)+len(n.Bridges) > 0 {
 		return nil, fmt.Errorf(unsupportedFormat, "bond, VLAN or bridge")

@@ -33,7 +33,8 @@ func copyQnetd(from string) error {
 		errs = append(errs, err)
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("the directory `%s` must contain the files %s (see docs/guides/pacemaker.md): %w",
+		return fmt.Errorf("cannot import the directory `%s` from the boot partition. It must contain the files %s "+
+			"(see docs/guides/pacemaker.md). Cause: %w",
 			qnetdDir, strings.Join(qnetdFiles, ", "), err)
 	}
 	for _, name := range qnetdFiles {

@@ -125,7 +125,8 @@ func tryRecovery(ctx context.Context) error {
 		return err
 	}
 	lost := strings.Join(request.Lost, ",")
-	logf("starting recovery because %s lists these witnesses as permanently lost: %s", recoverName, lost)
+	logf("starting the recovery from a lost quorum. %s lists these witnesses as permanently lost: "+
+		"%s", recoverName, lost)
 	return witnessdError(runProgram(ctx, "/bin/witnessd", "setup", "recover", "--config="+etcDir+"/"+witnessConfigName,
 		"--cluster="+request.Cluster, "--i-have-lost="+lost, "--by="+cmp.Or(request.By, "the author of "+recoverName)))
 }

@@ -73,7 +73,7 @@ func runRepairRequests(ctx context.Context) {
 		}
 		if err != nil {
 			reportProblem(file, hw.HardwareProblem{
-				Text:     file + " was not applied: " + err.Error(),
+				Text:     withCause(file+" was not applied", err).Error(),
 				NextStep: "correct the file and put it on the boot partition QUORATE again (docs/guides/appliance.md)",
 			})
 		}

@@ -188,8 +188,9 @@ func finishRestore() {
 	if fileExists(restoringFile) && fileExists(restoreDir) {
 		toRemove = append(toRemove, restoreDir)
 	} else if len(keys) > 0 {
-		logf("the backup will not be restored because this machine is already a witness. For security, the copy of " +
-			"the backup key in the `restore` directory is being deleted. Keep your own copy to decrypt your backups")
+		logf("the backup will not be restored because this machine is already a witness. For security, the appliance " +
+			"now deletes the backup decryption key from the `restore` directory. Keep your own copy of the key, " +
+			"because you need it to decrypt your backups")
 	}
 	if len(toRemove) > 0 {
 		zeroErr := withWritableMount(bootDir, func() error { return zeroFiles(keys) })

@@ -66,7 +66,7 @@ func (sup *supervisor) setUp(
 	if fileExists(witnessConfigFile) {
 		if len(state.Errors) > 0 {
 			reportProblem("file", hw.HardwareProblem{
-				Text: "cannot process the files on the boot partition (QUORATE). Details: " +
+				Text: "the files on the boot partition (QUORATE) have problems. Details: " +
 					settings.FormatError(state.Errors),
 				NextStep: "if a setting is wrong, correct it in appliance.yaml on the boot partition. Correct or " +
 					"delete any other file that was rejected",

@@ -59,8 +59,8 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 // function fills in the version and the key of event, and removes updateFile once it has opened it.
 func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	if sup.isOnTrial() {
-		return errors.New("the witness is still testing the previous update, so another update cannot be installed " +
-			"yet. Try again after the previous update has been kept or rolled back")
+		return errors.New("the appliance is still testing the previous update, so another update cannot be installed " +
+			"yet. The test ends when the witness is healthy or that update is rolled back. Try again after the test")
 	}
 	key, err := os.ReadFile(updateKeyFile)
 	if err != nil {
@@ -92,7 +92,8 @@ func (sup *supervisor) verifyAndStage(event *update.Event) error {
 	if release.Arch != runtime.GOARCH || release.Variant != sup.loader.variantID() {
 		updatePlatform := platformName(release.Arch, release.Variant)
 		ownPlatform := platformName(runtime.GOARCH, sup.loader.variantID())
-		return fmt.Errorf("the update is for the platform %s, but this machine is %s", updatePlatform, ownPlatform)
+		return fmt.Errorf("the update is for the platform %s, but this machine needs an update for "+
+			"%s", updatePlatform, ownPlatform)
 	}
 	if !update.IsNewer(release.Version, event.Before) {
 		return fmt.Errorf("the update (version %s) is not newer than version %s, which this machine already runs. "+

@@ -172,7 +172,7 @@ func TestApplyDoesNotDisruptRunningCluster(t *testing.T) {
 			demo("members: [{name: pg1, host: db1}, {name: pg2, host: db2}]"),
 			[]string{"apply", "-f", "-"},
 			2,
-			"names under demo.db.test. will no longer resolve",
+			"names under demo.db.test will no longer resolve",
 		},
 		{"an empty file", "", []string{"apply", "-f", "-"}, 1, "the file is empty"},
 		{"another format", "format: 2\nclusters: []", []string{"apply", "-f", "-"}, 1, "reads only format 1"},

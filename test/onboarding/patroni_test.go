@@ -125,8 +125,8 @@ func TestPatroniInEightCommands(t *testing.T) {
 		t.Errorf("it took %d commands:\n%s", len(s.typedCommands), strings.Join(s.typedCommands, "\n"))
 	}
 	for _, want := range []string{
-		"The watchdog is verified and required",
-		"db2: the watchdog will not be used as evidence",
+		"The watchdog is verified, and Patroni is configured to require it",
+		"db2: a failover will not rely on this host's watchdog",
 	} {
 		if !strings.Contains(output, want) {
 			t.Errorf("the scripts did not report %q", want)

@@ -155,7 +155,8 @@ func TestAdoptionFailures(t *testing.T) {
 		addDropIn(t, "patroni", "[Unit]\nPartOf=etcd.service")
 		must.Get(s.callREST(t.Context(), primary, "/config", `-X PATCH -d '{"synchronous_mode": true}'`))(t)
 		s.waitStreaming(t, primary, "sync")
-		s.runScript(t, primary, "--check", 0, "stopping etcd.service would stop Patroni", "replication is asynchronous")
+		s.runScript(t, primary, "--check", 0, "stopping etcd.service would stop Patroni",
+			"replication will be asynchronous")
 	})
 	s.setPaused(t, true)
 	t.Run("a standby does not go first", func(t *testing.T) {

@@ -227,9 +227,12 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		}
 		retry.Sleep(ctx, releaseRetryInterval)
 	}
-	return fmt.Errorf("%w, because a previous run on this host still holds the lease. The agent stopped waiting for "+
-		"its release (%w). Cause: %w",
-		ErrLeaseNotAcquired, ctx.Err(), cmp.Or(err, ctx.Err()))
+	const stopped = "%w, because a previous run on this host still holds the lease. The agent stopped waiting for " +
+		"its release (%w)"
+	if err = cmp.Or(err, ctx.Err()); errors.Is(err, ctx.Err()) {
+		return fmt.Errorf(stopped, ErrLeaseNotAcquired, err)
+	}
+	return fmt.Errorf(stopped+". Cause: %w", ErrLeaseNotAcquired, ctx.Err(), err)
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

@@ -154,8 +154,9 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. You must wait "+
-			"before you delete the file, or you risk split-brain. First wait for the lease TTL of cluster %s. Then "+
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. The file "+
+			"may record that this member told a running primary that it will not take over. If you delete the "+
+			"file too early, you therefore risk split-brain. First wait for the lease TTL of cluster %s. Then "+
 			"also wait for the duration that the primary's agent logged at startup as `stops_service_within`. Only "+
 			"then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)

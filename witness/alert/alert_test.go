@@ -297,7 +297,8 @@ func TestReview(t *testing.T) {
 	w.runFor(10*minute, clusterCondition(alert.ClusterDown, "crm")).acknowledgeNewest()
 	april := time.Date(2027, 4, 1, 9, 0, 0, 0, time.UTC)
 	must.Equal(t, w.state.Alerts.MonthlyReviewConditions(april)[0].Text,
-		"2 of the 3 alerts in 2027-03 were never acknowledged: cluster/shop (2 times)")
+		"2 of 3 alerts in 2027-03 went unacknowledged. "+
+			"Root causes of the unacknowledged alerts: cluster/shop (2 times)")
 	laterInApril := w.state.Alerts.MonthlyReviewConditions(april.AddDate(0, 0, 9))
 	inMay := w.state.Alerts.MonthlyReviewConditions(april.AddDate(0, 1, 0))
 	must.Equal(t, len(laterInApril)+len(inMay), 0)

@@ -138,8 +138,8 @@ var witnessKinds = []Kind{
 		Escalates:   true,
 		Title:       "the disk of a witness is full or failing",
 		IfIgnored:   "the loss of another witness may break the quorum and stop all failovers",
-		Impact: "A witness that cannot write its Raft log does not count toward the quorum, even if it still " +
-			"responds. The witness cluster then tolerates fewer failures.",
+		Impact: "A witness that cannot write its Raft log does not count toward the quorum, even if it responds. " +
+			"The witness cluster then tolerates fewer failures.",
 		LikelyCauses: "The disk is full or nearly full, or it returns I/O errors.",
 		Clears:       "when the witness can write its Raft log again",
 		Steps: "Free up disk space, or replace the disk if it returns errors.\n" +
@@ -168,8 +168,8 @@ var witnessKinds = []Kind{
 		Escalates:   true,
 		Title:       "a witness has lost its Raft log",
 		IfIgnored:   "the other witnesses continue to reject this witness",
-		Impact: "The witness has lost its Raft log and does not count toward the quorum. Without that log, the " +
-			"witness cannot safely rejoin under the same name.",
+		Impact: "The witness has lost its Raft log and does not count toward the quorum. It cannot safely rejoin " +
+			"under the same name, because it no longer knows how it has voted.",
 		LikelyCauses: "The witness started with an empty or different data directory. " +
 			"For example, its disk may not be mounted.",
 		Clears: "when the witness has its Raft log again, or is removed",
@@ -258,8 +258,8 @@ var witnessKinds = []Kind{
 		Impact: "Clients that still use the old address of a witness cannot reach that witness. If you have already " +
 			"updated all clients, ignore this alert.",
 		LikelyCauses: "A witness has changed its address or was removed.",
-		Clears: "after one day. If `witnessctl doctor` found the old address in your `--server` list, it clears when " +
-			"you correct that list",
+		Clears: "after one day. A warning from `witnessctl doctor` about your `--server` list clears when you " +
+			"correct that list",
 		Steps: "Update the witness addresses on all clients. " +
 			"Check the configuration of Patroni, corosync, the agents, witnessctl (`--server`) and any DNS forwarders.",
 	},

@@ -83,9 +83,9 @@ var checkKinds = []Kind{
 		IfIgnored: "you cannot recover data that was deleted or corrupted before the oldest backup was taken",
 		Impact: "The database cannot be restored as far back as required. The cluster's service tier sets the " +
 			"required period in `backup_retention`, but the backups cover a shorter period.",
-		LikelyCauses: "pgBackRest or Barman keeps backups for less time than the tier's `backup_retention` requires. " +
-			"Alternatively, someone has deleted a backup. " +
-			"With count-based retention, extra backups also make the oldest backups expire early.",
+		LikelyCauses: "pgBackRest or Barman keeps backups for less time than the tier's `backup_retention` " +
+			"requires. Alternatively, someone has deleted a backup. If the tool keeps a fixed number of backups, " +
+			"each extra backup also makes the oldest one expire early.",
 		Clears: "when the backups reach back as far as `backup_retention` requires. Extending the retention policy " +
 			"does not clear the alert immediately, because the backups must accumulate first",
 		Steps: "Run `witnessctl cluster backups CLUSTER` to see how far the backups reach back.\n" +

@@ -16,8 +16,8 @@ var hardwareKinds = []Kind{
 		Escalates: true,
 		Title:     "a host has a power supply problem",
 		IfIgnored: "the failure of another power supply or power feed may stop the host",
-		Impact: "The host is running, but it may stop if another power supply or power feed fails. " +
-			"Fencing through the host's BMC would then fail, because the BMC would lose power too.",
+		Impact: "The host is running, but it may stop if another power supply or power feed fails. The BMC would " +
+			"then lose power too, so it could not confirm that the host is off, and fencing through it would fail.",
 		LikelyCauses: "A power supply has failed or was removed, its cable is unplugged, or its power feed is down.",
 		Clears:       "when the host's BMC reports that the problem is fixed",
 		Steps: "Run `witnessctl hardware health HOST` to see which power supply is affected.\n" +

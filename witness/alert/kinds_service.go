@@ -4,7 +4,7 @@ import "time"
 
 // These parts of the runbook are the same for a known and a possible data loss.
 const (
-	dataLossClears = "one hour after the member reported the problem, whether or not any data has been recovered"
+	dataLossClears = "one hour after the problem was reported, whether or not any data has been recovered"
 	dataLossSteps  = "Run `witnessctl events`, and read the `data-lost` event. It describes the affected writes.\n" +
 		"Keep a copy of the old primary's data, or of the snapshot that its agent saved, before you rebuild " +
 		"that member.\n" +
@@ -49,7 +49,7 @@ var serviceKinds = []Kind{
 		Steps: "Wait for the failover to finish.\n" +
 			"Run `witnessctl cluster history CLUSTER` to find out why the primary failed.\n" +
 			"Run `witnessctl cluster explain CLUSTER` to see whether Quorate will power the old primary's host back " +
-			"on automatically. If not, power the host on with `witnessctl fence on HOST`.",
+			"on automatically. If Quorate will not, power the host on with `witnessctl fence on HOST`.",
 	},
 	{
 		ID:           DataLost,
@@ -57,7 +57,7 @@ var serviceKinds = []Kind{
 		SkipResolved: true,
 		Title:        "the primary of a cluster is missing data",
 		IfIgnored:    "the writes stay missing, even after this alert is resolved",
-		Impact: "The current primary is missing writes that another member had. " +
+		Impact: "The current primary is missing writes that reached another member, such as the old primary. " +
 			"This alert applies to clusters that use witness-agent or the lease API.",
 		LikelyCauses: "The cluster failed over before the old primary had replicated its last writes.",
 		Clears:       dataLossClears,
@@ -69,8 +69,8 @@ var serviceKinds = []Kind{
 		Severity:     Warning,
 		SkipResolved: true,
 		Title:        "the primary of a cluster may be missing data",
-		IfIgnored:    "if writes were lost, they stay missing, even after this alert is resolved",
-		Impact: "The current primary may be missing writes that another member had. " +
+		IfIgnored:    "any lost writes stay missing, even after this alert is resolved",
+		Impact: "The current primary may be missing writes that reached another member, such as the old primary. " +
 			"This alert applies to clusters that use witness-agent or the lease API.",
 		LikelyCauses: "The old primary crashed or lost power. " +
 			"Its agent cannot tell whether all writes had been replicated.",
@@ -84,7 +84,7 @@ var serviceKinds = []Kind{
 		NotifyAfter: 5 * time.Second,
 		Escalates:   true,
 		Title:       "automatic failover is unavailable for a cluster",
-		IfIgnored:   "if the primary fails, the cluster will stay down until an operator intervenes",
+		IfIgnored:   "a failure of the primary would leave the cluster down until an operator intervenes",
 		Impact:      "The cluster is running, but it would not fail over automatically if its primary failed.",
 		LikelyCauses: "No replica can be promoted, the cluster is in maintenance mode, " +
 			"or the primary cannot be fenced.",
@@ -97,7 +97,7 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a cluster is only partly protected",
 		IfIgnored: "some kinds of failure may cause an outage that lasts until an operator intervenes",
-		Impact: "The cluster would fail over automatically if only the primary's host failed. " +
+		Impact: "The cluster would fail over automatically after a failure of the primary's host alone. " +
 			"After a larger failure, such as a site outage, the failover may need an operator or may risk split-brain.",
 		LikelyCauses: "Failover needs a component that could fail together with the primary, such as the primary's " +
 			"BMC. Alternatively, a fence device is untested, or the configuration allows a failover without proof " +
@@ -129,7 +129,7 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "all synchronous standbys are at the primary's site",
-		IfIgnored:   "if the primary's site fails, an operator must intervene, and acknowledged commits may be lost",
+		IfIgnored:   "a failure of the primary's site would need an operator, and could lose acknowledged commits",
 		Impact: "Committed transactions can be lost if the primary's site fails. " +
 			"They may not have reached another site yet.",
 		LikelyCauses: "The standbys at other sites are all asynchronous, or the cluster has members at only one " +
@@ -147,11 +147,11 @@ var serviceKinds = []Kind{
 		Title:       "VMs that must not fail together share a hypervisor or an availability zone",
 		IfIgnored:   "a single failure could stop several cluster members, or both a member and a witness",
 		Impact: "If the hypervisor or the availability zone fails, all of its VMs stop at once. " +
-			"These VMs include several cluster members, or both a member and a witness. " +
+			"Several cluster members, or a member and a witness, would fail together. " +
 			"There might be no member left to take over as primary.",
 		LikelyCauses: "The virtualization platform or an operator has migrated a VM. " +
 			"Alternatively, the VMs were created on the same hypervisor or in the same availability zone.",
-		Clears: "after you separate the VMs. Quorate notices the move the next time it checks their fence devices",
+		Clears: "after you separate the VMs. Quorate notices the move at its next periodic fencing check",
 		Steps: "Run `witnessctl fence status` to see where each VM runs.\n" +
 			"Move one of the VMs, and add an anti-affinity rule on the virtualization platform to keep the VMs apart.",
 	},
@@ -164,9 +164,9 @@ var serviceKinds = []Kind{
 		Impact: "The service's `residency` setting lists the jurisdictions in which its data may be kept. " +
 			"Either the primary is now running outside them, or another member may be storing data outside them. " +
 			"Quorate does not stop a running member to enforce this setting.",
-		LikelyCauses: "The primary was already outside the allowed jurisdictions when you set `residency`. " +
-			"It may also have been there when you added the cluster to Quorate. " +
-			"Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
+		LikelyCauses: "The primary was already outside the allowed jurisdictions when you set `residency` or added " +
+			"the cluster to Quorate. Alternatively, a member has joined the cluster but is not listed in the Quorate " +
+			"configuration.",
 		Clears: "when the primary runs in an allowed jurisdiction, " +
 			"and every member is configured in Quorate",
 		Steps: "If the alert names the primary, switch over to a member in an allowed jurisdiction. " +
@@ -300,8 +300,8 @@ var serviceKinds = []Kind{
 		IfIgnored:   "no member on this host can be promoted",
 		Impact: "No member on the host can be promoted. The host may still be running, " +
 			"so it can serve stale reads to clients that connect to it directly.",
-		LikelyCauses: "The witnesses have fenced the host through Ceph, or have tried to. " +
-			"Alternatively, a Ceph administrator has added the host to the blocklist.",
+		LikelyCauses: "The witnesses have fenced the host by adding it to the Ceph blocklist, or have tried to. " +
+			"Alternatively, a Ceph administrator has added it.",
 		Clears: "when the host is unblocked",
 		Steps: "Reboot the host to close its old connections to Ceph.\n" +
 			"Restore its access with `witnessctl fence unblock HOST`.",
@@ -327,7 +327,7 @@ var serviceKinds = []Kind{
 		Severity:     Warning,
 		Title:        "two machines claim to be the same cluster member",
 		IfIgnored:    "requests from the machine that wrongly claims to be the member are rejected",
-		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second one.",
+		Impact:       "Two machines claim to be the same cluster member. The witnesses reject the second machine.",
 		LikelyCauses: "A VM was cloned, or agent.yaml was copied to another machine.",
 		Clears:       "two minutes after the second machine has stopped sending requests under the member's name",
 		Steps: "Check whether the rejected machine is the member's real host. If it is not, stop witness-agent on " +
@@ -357,8 +357,8 @@ var serviceKinds = []Kind{
 		Severity:  Info,
 		Title:     "a fence device is untested",
 		IfIgnored: "a failover would take longer than with a tested fence device",
-		Impact: "A failover would take longer. Quorate has not verified that the fence device controls the right " +
-			"host. After the power-off, it would therefore also wait for the old primary's lease to expire.",
+		Impact: "A failover would take longer. The fence device might power off the wrong host, so Quorate would " +
+			"also wait for the old primary's lease to expire.",
 		LikelyCauses: "The host has never been powered off through this fence device.",
 		Clears:       "when every host of the cluster has been powered off once through its fence device",
 		Steps: "In a maintenance window, run `witnessctl cluster test-fencing CLUSTER`. In a Pacemaker cluster, test " +

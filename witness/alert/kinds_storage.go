@@ -30,7 +30,8 @@ var stretchKinds = []Kind{
 			"Alternatively, the only up-to-date copy of some data is unavailable.",
 		Clears: "when the storage serves all data again",
 		Steps: stretchFirstStep + "Start the missing bricks, monitors or OSDs, or repair the network between them.\n" +
-			"Do not lower the quorum while the other site might be running, because that risks split-brain.",
+			"Do not lower the storage's quorum requirement while its hosts at the other site might be running, " +
+			"because that risks split-brain.",
 	},
 	{
 		ID:          StretchSuspect,
@@ -68,8 +69,8 @@ var stretchKinds = []Kind{
 		Escalates:   true,
 		Title:       "a GlusterFS volume or Ceph cluster is degraded",
 		IfIgnored:   "the next failure may stop the storage or lose data",
-		Impact: "The storage works with reduced redundancy. " +
-			"Planned switchovers are blocked if you have configured a `storage-healthy` rule for this storage.",
+		Impact: "The storage works with reduced redundancy. Planned switchovers are blocked if you have configured a " +
+			"rule that requires this storage to be healthy (`storage-healthy`).",
 		LikelyCauses: "A brick, monitor or OSD is unreachable, or is catching up after an outage.",
 		Clears:       "when all bricks, monitors and OSDs are up, and all copies of the data are current",
 		Steps: stretchFirstStep + "Start the bricks, monitors or OSDs that are down.\n" +
@@ -83,8 +84,8 @@ var stretchKinds = []Kind{
 		Escalates:   true,
 		Title:       "the state of a GlusterFS volume or Ceph cluster is unknown",
 		IfIgnored:   "an outage of the storage would go unnoticed",
-		Impact: "The storage may be down. " +
-			"Planned switchovers are blocked if you have configured a `storage-healthy` rule for this storage.",
+		Impact: "The storage may be down. Planned switchovers are blocked if you have configured a rule that " +
+			"requires this storage to be healthy (`storage-healthy`).",
 		LikelyCauses: "The storage hosts or their agents are down, or the `gluster` or `ceph` command fails or hangs.",
 		Clears:       "when an agent reports the state of the storage",
 		Steps:        stretchFirstStep + "Run `journalctl -u witness-agent` on the storage hosts.",

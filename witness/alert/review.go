@@ -93,7 +93,7 @@ func (b *State) MonthlyReviewConditions(now time.Time) []Condition {
 		return nil
 	}
 	c := NewCondition(AlertsUnacknowledged, review.Month,
-		"%d of the %s in %s were never acknowledged: %s",
+		"%d of %s in %s went unacknowledged. Root causes of the unacknowledged alerts: %s",
 		count, textutil.FormatCount(review.Alerts, "alert"), review.Month, textutil.JoinFirst(names, 10))
 	c.NextSteps = []api.Remedy{
 		{

@@ -22,7 +22,7 @@ type Alert struct {
 	Version uint64 `json:"version" doc:"version number of the alert, which increases whenever the alert is updated or acknowledged"`
 	Assessment
 
-	RaisedAt       int64      `json:"raised" doc:"Unix milliseconds"`
+	RaisedAt       int64      `json:"raised" doc:"time at which the alert was raised, in Unix milliseconds"`
 	ResolvedAt     int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
 	LastNotifiedAt entry.Time `json:"at" doc:"time of the last notification, for internal use; counted in nanoseconds on the witnesses' own clock, and not convertible to a date"`
 	// PhaseStartedAt is the time at which the alert was last raised, worsened, escalated or
@@ -46,7 +46,7 @@ type Assessment struct {
 	Rank       int         `json:"rank" doc:"urgency of the alert as a number, where higher is more urgent; a new notification is sent when the number increases"`
 	Since      int64       `json:"since" doc:"time at which the problem was first detected, in Unix milliseconds"`
 	Flapping   bool        `json:"flapping,omitempty" doc:"true if the problem keeps appearing and disappearing; the alert stays open until that stops"`
-	Conditions []Condition `json:"conditions" doc:"problems that the assessed alert covered at its last update; at most ten are listed, most severe first"`
+	Conditions []Condition `json:"conditions" doc:"problems that were grouped in this alert at its last update. At most ten are listed, most severe first"`
 	Subjects   []string    `json:"subjects,omitempty" doc:"identifiers of all problems that have been grouped in this alert; empty after the alert is resolved"`
 	Clusters   []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	Tiers      []string    `json:"tiers,omitempty"`
@@ -61,7 +61,7 @@ type Stage struct {
 	Site         string `json:"site,omitempty"`
 	Tier         string `json:"tier,omitempty"`
 	Notification int    `json:"notification" doc:"sequence number of the notification that was sent when the alert reached this stage"`
-	Wall         int64  `json:"wall" doc:"Unix milliseconds"`
+	Wall         int64  `json:"wall" doc:"time at which the alert reached this stage, in Unix milliseconds"`
 }
 
 // These are the types of notification.
@@ -78,7 +78,7 @@ const (
 // alert is not escalated, and receivers with an escalation delay are not notified.
 type Ack struct {
 	Who          entry.Attribution `json:"who"`
-	Wall         int64             `json:"wall" doc:"Unix milliseconds"`
+	Wall         int64             `json:"wall" doc:"time at which the alert was acknowledged, in Unix milliseconds"`
 	Notification int               `json:"notification" doc:"sequence number of the last notification before the alert was acknowledged"`
 }
 

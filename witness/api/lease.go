@@ -78,7 +78,7 @@ type MemberReport struct {
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
 	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary from which this member replicates. Omit this field if the member's data has diverged from that primary's data"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. By sending it, the member confirms that it read 'position' after the old primary had stopped. Otherwise, omit this field"`
+	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send this field only if the member read its replication position (the field 'position') after the old primary had stopped"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`

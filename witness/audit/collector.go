@@ -93,11 +93,14 @@ func (s *Trail) AllCollectorProgress() []*ForwardProgress {
 	return textutil.CollectValues(s.collectorProgress.All())
 }
 
-// CollectorWarnings returns one warning, with the progress and the cause, for each collector whose
+// CollectorWarnings returns one warning, with the cause, for each collector whose
 // stage is not [ForwardOK].
 func (s *Trail) CollectorWarnings() (out []string) {
 	for _, progress := range s.collectorProgress.All() {
-		if progress.Stage != ForwardOK {
+		if progress.Stage == ForwardLost {
+			out = append(out, fmt.Sprintf("audit collector %s has missed some events. Cause: %s",
+				progress.Collector, progress.Reason))
+		} else if progress.Stage != ForwardOK {
 			out = append(out, fmt.Sprintf("audit collector %s is behind. "+
 				"It has received the events up to number %d, but the newest event is number %d. "+
 				"Cause: %s", progress.Collector, progress.Seq, s.LastEventSeq(), progress.Reason))

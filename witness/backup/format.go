@@ -247,7 +247,7 @@ func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 	plain, err := age.Decrypt(bytes.NewReader(b.encrypted), ids...)
 	if err != nil {
 		return nil, fmt.Errorf("this key cannot decrypt the backup. "+
-			"Use the private key that belongs to the public key %s. Cause: %w", strings.Join(b.Recipients, ", "), err)
+			"Use the private key that belongs to the public key %s. Cause: %w", strings.Join(b.Recipients, " or "), err)
 	}
 	zip, err := gzip.NewReader(plain)
 	if err != nil {

@@ -73,9 +73,12 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 		}
 		var ok bool
 		if ok, text = c.kind.HasVote(s, c, host); !ok {
-			return false, fmt.Sprintf("%s is not allowed to request a power action. Only the primary of cluster %s "+
-				"(or a corosync node with the quorum device's vote) may do so. Currently, %s",
-				host, c.Name, text)
+			allowed := "the primary of cluster " + c.Name
+			if !c.Traits().SinglePrimary {
+				allowed = "a node of cluster " + c.Name + " that has the quorum device's vote"
+			}
+			return false, fmt.Sprintf("%s is not allowed to request a power action. Only %s may do so. Currently, %s",
+				host, allowed, text)
 		}
 	}
 	return true, text

@@ -252,7 +252,8 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
 		return entry.Unsafef("the failover has to wait another %s for the old primary of %s to stop accepting "+
-			"writes. The safeguard %q requires this wait. After it, the writes are assumed to have stopped",
+			"writes. The failover relies on the safeguard %q instead of a power-off, and assumes that the writes "+
+			"have stopped when this wait is over",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil

@@ -253,8 +253,8 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 	}
 	if isPrimary(next) {
 		step.Text = "in a maintenance window, move the resources off " + next.Host +
-			". Then power-cycle the host to test its fence device. The override is needed even for a node " +
-			"without resources:"
+			". Then power-cycle the host to test its fence device. The command needs `--override`, because " +
+			"Quorate protects every node that has quorum, even one without resources:"
 	}
 	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within
 	// the fence window.

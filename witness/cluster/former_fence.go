@@ -162,8 +162,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	// a primary at any time.
 	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
 		item.DeferIf = DeferIfHostAnswers
-		return item, subject + " is not confirmed off. Its host will be fenced if it is still unreachable. A " +
-			"reachable host first gets time to rejoin as a replica"
+		return item, subject + " is not confirmed off. Its host will be fenced if it is still unreachable. If " +
+			"the host is reachable, the member first gets time to rejoin as a replica"
 	case former.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
 		return item, subject + " is not confirmed off. The witnesses are waiting for its fence device to respond"
@@ -196,7 +196,7 @@ func (v View) checkFormerFencePossible(c *Cluster, former *FormerPrimary) error 
 		return errors.New("fencing is blocked as long as its host runs the primary of another cluster")
 	case v.Now < former.LeaseEnd && !s.IsFencingTested(former.Host):
 		return errors.New(
-			"its lease has not expired, and only a tested fence device may be used before then",
+			"the fence device of its host is untested, so fencing waits until the member's lease has expired",
 		)
 	case v.Now < former.RetryAt:
 		return fmt.Errorf("the next fencing attempt is in %s", former.RetryAt.Sub(v.Now).Round(time.Second))

@@ -32,7 +32,8 @@ func (v View) Health(cluster string) health.Health {
 	}
 	if v.NoQuorumFor > 0 {
 		return health.New(cluster, health.CauseWitnessIsolated, "query another witness",
-			"the status may be outdated, because %s has had no quorum for %s. The last known status was %s: %s",
+			"the status may be outdated, because %s has had no quorum for %s. The last known status was `%s`. "+
+				"Details: %s",
 			v.Self(), textutil.FormatAge(v.NoQuorumFor), h.Status, h.Reason)
 	}
 	// Fill in the outcome of a host, BMC and site failure if the kind has not assessed them.
@@ -247,6 +248,6 @@ func (c *Cluster) hasFailedOverFrom(member string) bool {
 // DescribeRejoinLoss returns the warning for an operator who is about to start a former primary.
 func DescribeRejoinLoss(member string) string {
 	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. If you " +
-		"need those writes, read docs/troubleshooting/symptoms.md before you power the host on. You must mask its " +
-		"services in the host's boot menu and copy its data before its database starts"
+		"need those writes, read docs/troubleshooting/symptoms.md before you power the host on. You must copy the " +
+		"data before the database starts, and that page explains how"
 }

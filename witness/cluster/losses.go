@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/host"
@@ -130,7 +131,8 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 // addDNSLoss adds the loss of a cluster's DNS names, if it has any.
 func (l clusterLosses) addDNSLoss(spec *ClusterSpec) {
 	if spec.Zone != "" {
-		l.Add(host.LossNames, "the DNS names under %s.%s will no longer resolve", spec.Name, textutil.FQDN(spec.Zone))
+		zone := strings.TrimSuffix(textutil.FQDN(spec.Zone), ".")
+		l.Add(host.LossNames, "the DNS names under %s.%s will no longer resolve", spec.Name, zone)
 	}
 }
 

@@ -329,16 +329,17 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 	case canPowerOff && level.Evidence == host.EvidenceStorage:
 		if !verified && !level.Tested {
 			assessment.Cause = health.CauseUntestedDevice
-			assessment.Reason = fmt.Sprintf("%s would be handled by untested Ceph fencing. "+
-				"The wrong addresses might be added to the Ceph blocklist", failure)
+			assessment.Reason = fmt.Sprintf("a failover could rely on untested Ceph fencing. "+
+				"After %s, the wrong addresses might be added to the Ceph blocklist", failure)
 			assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
-				Text: "test the storage fence of " + failure.Host + " as described in docs/guides/ceph-fencing.md",
+				Text: "test Ceph fencing for " + failure.Host + " as described in docs/guides/ceph-fencing.md",
 			})
 		}
 	case level.IsHypervisor && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice
-		assessment.Reason = fmt.Sprintf("%s would be handled by an untested fence device. "+
-			"Quorate never tests that device, because the test would power off the whole hypervisor", failure)
+		assessment.Reason = fmt.Sprintf("a failover could rely on an untested fence device. "+
+			"The witnesses would use that device after %s. "+
+			"Quorate never tests the device, because the test would power off the whole hypervisor", failure)
 		assessment.NextSteps = EvidenceNextSteps(evidence)
 	case canPowerOff && !level.Tested:
 		assessment.Cause = health.CauseUntestedDevice

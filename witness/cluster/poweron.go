@@ -135,9 +135,10 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{
 			rule: rulePowerOnPolicy,
-			reason: "no power-on is scheduled. To power the host on, use `witnessctl fence on`. " +
-				"The settings may not have allowed an automatic power-on when the host was fenced. " +
-				"An operator's action, such as restoring a backup, can also cancel one",
+			reason: "no power-on is scheduled. " +
+				"Automatic power-on may not have been allowed when the host was fenced, " +
+				"or an operator's action (such as restoring a backup) may have canceled it. " +
+				"To power the host on, use `witnessctl fence on`",
 		}
 	}
 	for c := range s.MembersOnHost(name) {

@@ -37,16 +37,18 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 		switch d := v.Config.Host(m.Host).StorageDevice(v.Config); {
 		case d == nil:
 		case !isSupported:
-			v.Add(at, "the Ceph device %q cannot fence a member of cluster %q. Ceph fencing requires a Patroni or "+
-				"lease cluster with `fencing: required`. Remove the device from host %q", d.Name, spec.Name, m.Host)
+			v.Add(at, "the fence device %q cannot fence a member of cluster %q. The device uses the Ceph blocklist, "+
+				"which requires a Patroni or lease cluster with `fencing: required`. "+
+				"Remove the device from host %q", d.Name, spec.Name, m.Host)
 		case !d.IsForCeph(spec.DataOnCeph):
-			v.Add(at, "the Ceph device %q might fail to stop the writes of cluster %q. "+
+			v.Add(at, "the fence device %q might fail to stop the writes of cluster %q. "+
 				"The device only blocks access to "+
 				"Ceph, and leaves host %q running. If the members keep all their data in the Ceph cluster that the "+
 				"device controls, copy the device's `fsid` setting to `data_on_ceph`. "+
 				"Otherwise remove the device from the host", d.Name, spec.Name, m.Host)
 		case !spec.AcceptsEvidence(host.EvidenceStorage):
-			v.Add(at, "cluster %q is not configured to rely on fencing by the Ceph device %q. "+
+			v.Add(at, "cluster %q is not configured to rely on the fence device %q. "+
+				"The device blocks access to Ceph instead of powering the host off. "+
 				"Add `storage` to `accepted_evidence`, or remove the device from host %q", spec.Name, d.Name, m.Host)
 		}
 	}
@@ -63,8 +65,8 @@ func (s *Registry) checkStorageDevicesKept(next Config) *entry.Error {
 		}
 		if s.hasPendingStorageAction(name) || (h.IsBlocklisted() && next.Host(name) != nil) {
 			return entry.Refusedf("config.storage-fenced",
-				"cannot remove the Ceph device %[1]s, or change its `fsid` or `addresses`. "+
-					"Host %[2]s may be on the blocklist, and unblocking it requires the current settings. "+
+				"cannot remove the fence device %[1]s, or change its `fsid` or `addresses`. "+
+					"Host %[2]s may be on the Ceph blocklist, and unblocking it requires the current settings. "+
 					"First run `witnessctl fence unblock %[2]s`", d.Name, name)
 		}
 	}

@@ -22,11 +22,11 @@ func (q *RequestEvaluator) requireSuitableDevice() bool {
 	if !s.HostSpec(name).HasOnlyStorageDevice(s.Config) || s.mayFenceStorage(name, q.Request, q.View.Now) {
 		return true
 	}
-	text := "the witnesses cannot switch the power of " + name + ", because its only fence device is a Ceph device. "
+	text := "the witnesses cannot switch the power of " + name + ". Its only fence device uses the Ceph blocklist. "
 	switch {
 	case q.Request.AllowStorage:
-		text = name + " cannot be added to the Ceph blocklist until the lease of the primary on that host has run " +
-			"out. To replace a running primary, use `witnessctl switchover`"
+		text = name + " cannot be added to the Ceph blocklist yet. The lease of the primary on that host must " +
+			"run out first. To replace a running primary, use `witnessctl switchover`"
 	case q.Request.Kind == RequestFenceOn:
 		text += "To restore its access to Ceph, run `witnessctl fence unblock " + name + "`"
 	default:
@@ -42,7 +42,8 @@ func (q *RequestEvaluator) evaluateUnblock() {
 		return
 	}
 	if s.HostSpec(name).StorageDevice(s.Config) == nil {
-		q.Decide("fence.device", name+" cannot be unblocked, because it has no Ceph device. "+
+		q.Decide("fence.device", name+" cannot be unblocked, "+
+			"because none of its fence devices uses the Ceph blocklist. "+
 			"To power the host on, use `witnessctl fence on`").Refuse = true
 		return
 	}

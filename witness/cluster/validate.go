@@ -138,7 +138,7 @@ func ValidateMembers(v *host.Validator, path string, spec *ClusterSpec, needsFen
 	if spec.Zone != "" && !v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
 		v.AddMissing("zone", textutil.FQDN(spec.Zone), path+".zone",
 			"cluster %q refers to zone %s, which is not configured",
-			spec.Name, textutil.FQDN(spec.Zone))
+			spec.Name, strings.TrimSuffix(textutil.FQDN(spec.Zone), "."))
 	}
 	if len(spec.Members) == 0 {
 		v.Add(path+".members", "cluster %q has no members", spec.Name)

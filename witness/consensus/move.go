@@ -120,7 +120,8 @@ func (n *Node) detectMove(ctx context.Context, name, processID, from, to string)
 	<-done
 	switch {
 	case oldAddrErr == nil && processID != "" && oldProcessID != processID:
-		return false, fmt.Errorf("witness %q also responds at its old address %s, so %w", name, from, errCopy)
+		return false, fmt.Errorf("witness %q has a new address, but also responds at its old address. "+
+			"The old address is %s. This means that %w", name, from, errCopy)
 	case oldAddrErr == nil && processID != "":
 		return false, nil
 	case err != nil:

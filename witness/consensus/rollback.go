@@ -175,13 +175,13 @@ func resetBootRecord(dir string) error {
 func (s *lastSeen) checkConsistentWith(record *bootRecord, last uint64) error {
 	switch {
 	case s.Index > last:
-		return fmt.Errorf("its Raft log once reached entry %d, but was found to end at entry %d", s.Index, last)
+		return fmt.Errorf("the end of its Raft log went back from entry %d to entry %d", s.Index, last)
 	// Another process was seen with this start count or a higher one, so this start is not the
 	// first to use the count. This detects a rollback even if no entry was written since the copy
 	// was made.
 	case s.ProcessID != record.processID && s.StartCount >= record.StartCount:
 		return fmt.Errorf(
-			"it had started %d times before, but its data directory recorded only %d starts",
+			"its start counter went back from %d (as seen by another witness) to %d",
 			s.StartCount, record.StartCount-1,
 		)
 	}

@@ -112,8 +112,8 @@ func (n *Node) reportRollback(ctx context.Context) {
 			n.guard.mu.Unlock()
 			if err != nil {
 				n.opts.Log.Warn(
-					"a disk write failed, so check the disk. The event log may report twice that this witness "+
-						"was rolled back to old data",
+					"the event log may list the rollback of this witness twice. "+
+						"The witness has reported the rollback, but cannot save that fact. Check the disk",
 					"err", err,
 				)
 			}
@@ -129,7 +129,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 // whether committed entries were lost.
 func (r *rollback) formatEvent(name string) string {
 	if r.SavedEntriesFile != "" {
-		return fmt.Sprintf("committed Raft log entries %d to %d are lost, because most witnesses were rolled back "+
+		return fmt.Sprintf("committed Raft log entries %d to %d are lost. Most witnesses were rolled back "+
 			"to old data. The changes recorded in those entries no longer apply. Witness %s saved the entries in %s",
 			r.FirstLostIndex, r.ExpectedIndex, name, r.SavedEntriesFile)
 	}
@@ -148,14 +148,14 @@ func (r *rollback) formatEvent(name string) string {
 	outcome := "No entries are known to be lost"
 	switch {
 	case r.FirstLostIndex > 0:
-		outcome = fmt.Sprintf("Committed entries %d to %d are lost, because they were not found on another "+
-			"witness either. "+
+		outcome = fmt.Sprintf("Committed entries %d to %d are lost, because no copy was found on the other "+
+			"witnesses. "+
 			"Check for missing changes (see docs/guides/backup.md)", r.FirstLostIndex, r.ExpectedIndex)
 	case r.TooFewReliablePeers:
 		outcome = "It is unknown whether entries were lost, because too few witnesses had reliable data to compare. " +
 			"If VM snapshots were restored, follow docs/guides/backup.md. " +
 			"Otherwise, give each VM a fixed generation ID to prevent false alarms"
 	}
-	return fmt.Sprintf("witness %[1]s %[2]s rolled back to an old copy of its data (up to Raft log entry "+
-		"%[3]d). It is voting again. %[4]s. %[5]s", name, was, r.FoundIndex, outcome, evidence)
+	return fmt.Sprintf("witness %[1]s %[2]s rolled back to old data that ends at Raft log entry "+
+		"%[3]d. It is voting again. %[4]s. %[5]s", name, was, r.FoundIndex, outcome, evidence)
 }

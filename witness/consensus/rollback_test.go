@@ -165,7 +165,7 @@ func TestLostEntriesAreNamed(t *testing.T) {
 		l.start("c")
 		time.Sleep(10 * time.Second)
 		l.restartUntilAllFollow()
-		l.awaitEvent("^" + audit.NoteRollback + ":.*are lost, because most witnesses were rolled back")
+		l.awaitEvent("^" + audit.NoteRollback + ":.*are lost\\. Most witnesses were rolled back")
 		l.awaitConvergence()
 		kept, _ := filepath.Glob(filepath.Join(l.dir, "c", "lost-*.jsonl"))
 		if len(kept) != 1 {

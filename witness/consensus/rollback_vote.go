@@ -8,8 +8,8 @@ import (
 )
 
 var errVoteBelowFloor = errors.New(
-	"this is a deliberate refusal to vote, not a disk error. " +
-		"This witness may have been restored from old data, so it votes only for a candidate with an up-to-date " +
+	"this witness deliberately refused to vote for the candidate. This is not a disk error. " +
+		"The witness may have been restored from old data, so it votes only for a candidate with an up-to-date " +
 		"Raft log",
 )
 

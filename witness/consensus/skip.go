@@ -149,14 +149,14 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 		n.opts.Log.Error("recovery from this crash may fail, because the witness cannot save the crash details. "+
 			"Make sure that the data directory is writable and has free space, then restart witnessd", "err", err)
 	}
-	next := fmt.Sprintf("If every witness stops at this entry, skip the entry on each of them. Run witnessd "+
-		"skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
+	next := fmt.Sprintf("If every witness stops at this entry, skip the entry on each of them. Run `witnessd "+
+		"skip-entry --index %d --term %d` (on an appliance, use the file skip-entry.yaml). "+
 		"If only this witness stops, upgrade or replace it", logEntry.Index, logEntry.Term)
 	if skipErr != nil {
 		next = "Do not run `witnessd skip-entry`. " + skipErr.Error()
 	}
-	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d, "+
-		"command %s). Cause: %v\n%s. "+
+	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d). "+
+		"The entry contains the command %s. Cause: %v\n%s. "+
 		"See docs/guides/replace-witness.md", logEntry.Index, logEntry.Term, skippedCommand(logEntry).Kind, cause, next)
 	n.opts.Log.Error(message)
 	n.opts.crash(message)
@@ -290,7 +290,7 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 			err = n.agreeToSkip(request.position())
 		default:
 			n.suspend(health.ImpairedSkippingEntry,
-				fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
+				fmt.Sprintf("is waiting to skip Raft log entry %d (term %d). First, %s must also agree to skip it",
 					request.Index, request.Term, strings.Join(missing, " and ")))
 			if !retry.Sleep(ctx, retryInterval) {
 				err = ctx.Err()

@@ -124,7 +124,7 @@ func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
 	if cert == nil || list.Keys[name] == pki.KeyFingerprint(cert) || !pki.SignedByAny(cert, list.ExposedCAs) {
 		return nil
 	}
-	return fmt.Errorf("the certificate of witness %q is not trusted, because %w", name, pki.ErrNotRecorded)
+	return fmt.Errorf("the certificate of witness %q is not trusted. Cause: %w", name, pki.ErrNotRecorded)
 }
 
 // enforceTrust keeps the trust list current, and closes the connections that it no longer allows.

@@ -50,7 +50,8 @@ func (c *Config) loadIdentity(dir string) error {
 		return nil // Validate reports the missing name.
 	}
 	if err := id.Current().CheckWitness(c.Cluster, c.Name, time.Now()); err != nil && !c.isPlaintext(portPeer) {
-		return fmt.Errorf("  tls: this witness cannot connect to the other witnesses with the certificate %s:\n    %s",
+		return fmt.Errorf("  tls: this witness cannot use its certificate to connect to the other witnesses. "+
+			"Problems with %s:\n    %s",
 			files.Cert, strings.ReplaceAll(err.Error(), "\n", "\n    "))
 	}
 	return nil

@@ -210,12 +210,12 @@ func TestWrongDeviceDoesNotConfirmPowerOff(t *testing.T) {
 	c.eventually("the wrong device stands in the status", func() error {
 		_, raw := c.callAPI(2, "GET", "/v1/status", "")
 		return errorUnless(
-			bytes.Contains(raw, []byte("bmc1 reports db1 as off, but the host is running. Evidence: db1 still")),
+			bytes.Contains(raw, []byte("bmc1 appears to control a machine other than host db1. Observed: db1 still")),
 			string(raw),
 		)
 	})
 	status, raw := c.requestPower(0, "off")
-	if status == http.StatusOK || !bytes.Contains(raw, []byte("db1 still responds to w2")) {
+	if status == http.StatusOK || !bytes.Contains(raw, []byte("db1 still responds to witness w2")) {
 		t.Errorf("off by the BMC of another machine: %d %s", status, raw)
 	}
 }

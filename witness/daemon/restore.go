@@ -40,13 +40,14 @@ func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.
 // serials are now based, so that the operator can notice a wrong clock. subject begins the first
 // sentence.
 func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
-	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", subject, s.ClusterID)
+	fmt.Fprintf(w, "%s belongs to a new witness cluster (ID %016x).\n", subject, s.ClusterID)
 	fmt.Fprintf(w,
-		"Check that this is the current time: %s.\nIf it is wrong, do not start witnessd. Instead, restore a "+
-			"backup\ninto a new, empty data directory, and give the correct time with "+
-			"--clock.\nA restore loses the changes that were made after the backup.\n"+
-			"A wrong time can make epochs (promotion counters), etcd revisions\nand DNS serials go "+
-			"backwards, which is unsafe.\n",
+		"Check that this is the current time: %s.\n"+
+			"Epochs (promotion counters), etcd revisions and DNS serials are now based on\n"+
+			"this time. A wrong time can make them go backwards, which is unsafe.\n"+
+			"If the time is wrong, do not start witnessd. Instead, restore a backup\n"+
+			"into a new, empty data directory, and give the correct time with --clock.\n"+
+			"A restore loses the changes that were made after the backup.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 

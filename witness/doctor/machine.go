@@ -186,7 +186,7 @@ func checkDiskWrites(ctx context.Context, m *Machine) []api.Condition {
 	severe := median >= m.Heartbeat/2
 	return asAdvice(newFinding(severe,
 		"use a faster or dedicated disk, because every failover decision must be written to disk first",
-		"the disk is slow: a write with fsync takes %s (at worst %s). For comparison, the Raft heartbeat timeout is %s",
+		"the disk is slow. A write with fsync takes %s (at worst %s). For comparison, the Raft heartbeat timeout is %s",
 		median.Round(time.Millisecond), worst.Round(time.Millisecond), m.Heartbeat))
 }
 

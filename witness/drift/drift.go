@@ -161,7 +161,7 @@ func reportDiskStalls(report *ReceivedReport, add func(Difference)) {
 		ID:        "drift.disk",
 		Severe:    true,
 		Witnesses: []string{report.Node},
-		Text: fmt.Sprintf("the disk of %s has stalled, which temporarily disconnected the witness. "+
+		Text: fmt.Sprintf("witness %s was temporarily disconnected, because its disk stalled. "+
 			"Stalls since the witness started: %d", report.Node, report.DiskStalls),
 		NextSteps: singleStep("check the kernel log, and replace the disk:", report.Node, "dmesg --level=err,warn"),
 	})
@@ -281,7 +281,7 @@ func compareValues(
 		}
 		parts = append(parts, v+" on "+strings.Join(witnessesByValue[v], " and "))
 	}
-	diff.Text = subject + " differs between the witnesses: " + strings.Join(parts, ", ")
+	diff.Text = subject + " differs between the witnesses. It is " + strings.Join(parts, ", ")
 	slices.Sort(diff.Witnesses)
 	diff.NextSteps = nextSteps(diff.Witnesses)
 	add(diff)
@@ -317,7 +317,7 @@ func compareSockets(reports []ReceivedReport, add func(Difference)) {
 	}
 	slices.Sort(diff.Witnesses)
 	diff.Witnesses = slices.Compact(diff.Witnesses)
-	diff.Text = strings.Join(parts, ", ")
+	diff.Text = "the witnesses have different open ports. Port " + strings.Join(parts, ". Port ")
 	diff.NextSteps = stepOnEachWitness("if you do not need the service on the extra port, stop it or close the port. "+
 		"To find the service:", "ss -lntup")(diff.Witnesses)
 	add(diff)

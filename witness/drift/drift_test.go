@@ -48,7 +48,7 @@ func TestCompare(t *testing.T) {
 			"one version",
 			func(h []ReceivedReport) { h[2].Version = "0.1.0" },
 			"drift.version w3",
-			"version differs between the witnesses: 0.2.0 on w1 and w2, " +
+			"version differs between the witnesses. It is 0.2.0 on w1 and w2, " +
 				"0.1.0 on w3; do: w3$ systemctl restart witnessd",
 		},
 		{
@@ -71,13 +71,13 @@ func TestCompare(t *testing.T) {
 			"a setting that one lacks",
 			func(h []ReceivedReport) { delete(h[0].Settings, "timing.heartbeat") },
 			"drift.settings w1",
-			"timing.heartbeat differs between the witnesses: `1s` on w2 and w3, `none` on w1",
+			"timing.heartbeat differs between the witnesses. It is `1s` on w2 and w3, `none` on w1",
 		},
 		{"worst first", func(h []ReceivedReport) {
 			h[0].Sockets = nil
 			h[1].Sockets = []string{"tcp/22", "tcp/111"}
 			h[2].Settings = map[string]string{"cluster": "q", "timing.heartbeat": "2s"}
-		}, "drift.settings w3|drift.sockets w2 w3", "tcp/111 is open on w2 only, tcp/8080 is open on w3 only"},
+		}, "drift.settings w3|drift.sockets w2 w3", "tcp/111 is open on w2 only. Port tcp/8080 is open on w3 only"},
 		{"silent", func(h []ReceivedReport) {
 			h[1] = ReceivedReport{WitnessReport: WitnessReport{Node: "w2"}, Err: "no answer"}
 		}, "drift.silent w2", "no answer"},

@@ -42,7 +42,8 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		case PortDNS:
-			diff.Text = fmt.Sprintf("%s rejected DNS updates with key %q from %s in the last 10 minutes. Cause: %s",
+			diff.Text = fmt.Sprintf("%s rejected DNS updates in the last 10 minutes. "+
+				"They used key %q and came from %s. Cause: %s",
 				report.Node, r.Client, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{
@@ -62,7 +63,7 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		default:
-			diff.Text = fmt.Sprintf("%s rejects %s on its %s port (from %s): %s",
+			diff.Text = fmt.Sprintf("%s rejects %s on its %s port. The connection comes from %s. Cause: %s",
 				report.Node, cmp.Or(r.Client, "a client"), r.Port, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{

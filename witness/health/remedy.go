@@ -48,7 +48,7 @@ func PromoteWitnessStep(name string) api.Remedy {
 // second user.
 func ApprovalSteps(request uint64) []api.Remedy {
 	return []api.Remedy{{
-		Text:    "a second user must approve or deny the request:",
+		Text:    "a second user must approve or deny the request. To approve:",
 		Command: fmt.Sprintf("witnessctl fence approve %d --reason 'verified independently'", request),
 	}}
 }

@@ -148,8 +148,8 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 			h.Name, switching[0])})
 	case len(switching) == 1 && devices[switching[0]].FencesStorage():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
-			"no witness can power %s off, because the Ceph device %s is its only fence device. "+
-				"That device only blocks access to storage, so a hung host can still serve stale reads. "+
+			"no witness can power %s off, because its only fence device is %s. "+
+				"That device only blocks the host's access to Ceph, so a hung host can still serve stale reads. "+
 				"If the host has a BMC, add it as fencing level 1",
 			h.Name, switching[0])})
 	case len(switching) == 1:

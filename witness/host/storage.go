@@ -109,8 +109,8 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 		}
 		at := fmt.Sprintf("%s.fence[%d]", path, i)
 		if d.Hypervisor != "" {
-			v.Add(at+".device", "the Ceph device %q cannot power off a hypervisor. Remove its `hypervisor` setting",
-				d.Name)
+			v.Add(at+".device", "device %q only blocks access to Ceph, so it cannot power off a hypervisor. "+
+				"Remove its `hypervisor` setting", d.Name)
 		}
 		isMisplaced := func(other FenceStep) bool {
 			device := v.Config.Device(other.Device)
@@ -118,9 +118,9 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 			return other != step && (other.Level == step.Level || isLater)
 		}
 		if slices.ContainsFunc(h.Fence, isMisplaced) {
-			v.Add(at+".level", "Ceph device %q needs a fencing level of its own, after the other devices of %q. Ceph "+
-				"fencing leaves the host running, so a power-off must be tried first. "+
-				"A host can have only one Ceph device",
+			v.Add(at+".level", "device %q needs a fencing level of its own, after the other devices of %q. "+
+				"The device only blocks access to Ceph and leaves the host running, so a power-off must be tried "+
+				"first. A host can have only one such device",
 				d.Name, h.Name)
 		}
 	}
@@ -145,7 +145,7 @@ func (v *Validator) checkBlockedAddresses(list []Host) {
 			address := CanonicalAddress(text)
 			if owner := ownerOf[address]; address != "" && owner != "" && owner != h.Name {
 				v.Add(fmt.Sprintf("hosts[%d].fence", i), "fencing %q would block %s in Ceph, but that address "+
-					"belongs to host %q. Give each host its own Ceph device, "+
+					"belongs to host %q. Give each host its own fence device for Ceph, "+
 					"with only the addresses of that host", h.Name, text, owner)
 				continue
 			}

@@ -125,10 +125,15 @@ func describeLastFailover(c *cluster.Cluster) string {
 		return ""
 	}
 	last := c.Transitions[len(c.Transitions)-1]
-	if last.Kind == cluster.TransitionSwitchover || last.NewEpoch != c.Epoch {
+	isSamePrimary := last.Kind == cluster.TransitionInterruption
+	if isSamePrimary || last.Kind == cluster.TransitionSwitchover || last.NewEpoch != c.Epoch {
 		return ""
 	}
-	return ". " + c.Primary + " became the primary in the last " + last.Kind +
+	how := "in the last " + last.Kind
+	if last.Kind == cluster.TransitionHandover {
+		how = "after the previous primary stepped down"
+	}
+	return ". " + c.Primary + " became the primary " + how +
 		". For details, run `witnessctl cluster history " + c.Name + " --id last`"
 }
 

@@ -73,8 +73,8 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 	// The epoch keeps a delayed request from releasing a lease that the member has acquired again.
 	if b.Epoch == 0 && !b.EndSession {
 		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
-			"Set `epoch` to the number that was returned with the lease, or set `leave` to true to end the session "+
-			"of a member that has stopped")
+			"Set `epoch` to the number that was returned with the lease, or set `leave` to true to tell the "+
+			"witnesses that the member has stopped")
 	}
 	m.Release = true
 	m.Epoch = b.Epoch

@@ -128,7 +128,7 @@ func viewFencePath(v witness.View, name string, step host.FenceStep) api.FencePa
 		out.Status, out.Text = "unreachable", textutil.JoinFirst(errs, 3)
 	case v.State.Config.Device(step.Device).FencesStorage():
 		out.Status, out.Text = "storage", fmt.Sprintf(
-			"the device can add %s to the Ceph blocklist, and leaves the host running. %s", name, checked)
+			"the device fences %s by adding it to the Ceph blocklist, which leaves the host running. %s", name, checked)
 	case trust.FollowsHost:
 		out.Status, out.Text = "tested", fmt.Sprintf(
 			"the witnesses have verified that the device powers off %s. %s", name, checked)

@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -116,15 +115,13 @@ func (a *API) tryChangeConfig(
 	}
 	if stale || !sameLosses(**reviewedLosses, out.Losses) {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
-			"nothing was applied, because the configuration has changed since your review. "+
-				"Disruptions to confirm", nil)
+			"nothing was applied, because the configuration has changed since your review", nil)
 	}
 	// Without a quorum, skip this check. The commit below then fails with the error for a read-only
 	// witness.
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
-			"nothing was applied, because the change disrupts running services. Disruptions to confirm",
-			names)
+			"nothing was applied, because the change disrupts running services", names)
 	}
 	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: resolveAuthor(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
@@ -169,7 +166,11 @@ func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, name
 	if len(names) == 0 {
 		names = host.UnconfirmedLosses(plan.Losses, nil)
 	}
-	text := []string{why + ": " + cmp.Or(strings.Join(names, ", "), "none")}
+	next := "Review the change again with `witnessctl apply --dry-run`"
+	if len(names) > 0 {
+		next = "You must confirm the disruption to " + strings.Join(names, ", ")
+	}
+	text := []string{why + ". " + next}
 	for _, l := range plan.Losses {
 		text = append(text, fmt.Sprintf("  - %s %s: %s", l.Kind, l.Name, l.Text))
 	}

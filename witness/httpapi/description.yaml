@@ -112,7 +112,7 @@ document:
           evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices, and the power states that the devices reported; absent until the action has ended"}
           executor: {description: "the witness that was assigned to run the action; absent if the Raft leader runs it"}
           outcome: {description: "result of the action. Only `confirmed` means success. The value `refused` means that no command was sent to a device. If the value is `unknown`, treat the host as running"}
-          grade: {description: "how the result was confirmed, such as `observed-off`"}
+          grade: {description: "how the result was confirmed. For example, `observed-off` means that a fence device reported the host as off"}
       Event:
         properties:
           seq: {description: "the sequence number, which is the same on all witnesses"}
@@ -340,27 +340,28 @@ descriptions:
   adminapi.ClusterView.PreparedChange: >-
     the upcoming switchover for which the cluster's DNS TTL has been lowered; absent if there is none
   adminapi.ConfigCheckResponse.Warnings: >-
-    problems that do not make the configuration invalid: single points of failure for fencing, and DNS records whose
-    target does not exist
+    problems that do not make the configuration invalid. These include single points of failure for fencing, and DNS
+    records whose target does not exist
   adminapi.HostView.Evidence: >-
-    the evidence that the host is off, which allows Pacemaker to treat the host as fenced. Absent if the host is not
+    how the host is known to be off. This proof allows Pacemaker to treat the host as fenced. Absent if the host is not
     known to be off, or if it may have rejoined its cluster
   adminapi.HostView.Fenced: >-
-    true if a fence device or an operator has confirmed that the host is off, and the host has not been seen running
-    since then
+    true if a fence device or an operator has confirmed that the host is off. The value returns to false when the host
+    is seen running again
   adminapi.HostView.Trust: >-
     for each fence device, whether it reported the host's power state correctly. Devices that have not been verified yet
     are omitted
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
-    the measured round-trip time between each pair of reachable witnesses; requires unrestricted read permission
+    the measured round-trip time between each pair of reachable witnesses. To see this field, you need a read permission
+    that is not limited to a cluster, site or tier
   adminapi.PlacementCheckBody.RoundTrips: >-
     the shortest round-trip time (in seconds) between each pair of witnesses during the last 30 seconds. The outer key
     is the source witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
-    the most recent drill. A drill that passed without measuring RTO or RPO does not replace an earlier drill that has
-    measurements
+    the most recent drill. If that drill passed without measuring RTO or RPO, and an earlier drill has measurements, the
+    earlier drill is shown instead
   adminapi.SessionBody.CSRF: >-
     the CSRF token. A browser must send it in the Quorate-CSRF header of every request whose method is not GET
   adminapi.SessionBody.Permissions: >-
@@ -370,19 +371,21 @@ descriptions:
     names, and at most 100 other problems
   adminapi.StatusBody.Forecasts: >-
     the failover forecasts for the ten running clusters with the weakest protection. Each forecast covers three
-    failures: the primary's host, that host and its BMC, and the whole site. For all clusters, use GET /v1/clusters
+    scenarios: the primary's host fails, that host fails together with its BMC, or the whole site fails. For all
+    clusters, use GET /v1/clusters
   adminapi.WitnessesBody.PendingWitnesses: >-
-    witnesses that are allowed to join but have not joined yet; requires unrestricted read permission
+    witnesses that are allowed to join but have not joined yet. To see this field, you need a read permission that is
+    not limited to a cluster, site or tier
   api.AbortRequest.Rollback: >-
-    if true, the abort also moves the primaries back to where they were, and powers on the hosts that the plan powered
-    off. This rollback requires the same permissions as starting the plan
+    if true, the abort also rolls the plan back. It moves the primaries back to where they were, and powers on the hosts
+    that the plan powered off. This rollback requires the same permissions as starting the plan
   api.AccessBody.AccessControlDisabled: >-
     true if no user or service account exists. Any client on an unencrypted port then has all permissions
   api.AccessBody.UnenforcedClusters: >-
     the clusters that were already running when access control was enabled and are still exempt from it. Their clients
     need no credentials on unencrypted ports
   api.Alert.Notification: >-
-    the sequence number of the alert's latest notification; it increases whenever receivers are notified of a change
+    the sequence number of the alert's latest notification. It increases whenever receivers are notified of a change
   api.Alert.NotificationType: >-
     the type of the latest notification
   api.ApprovalRequest.By: >-
@@ -392,7 +395,7 @@ descriptions:
     the kind of certificate to issue. The default, `principal`, is for a user or service account. The value `qdevice` is
     for the nodes of a corosync cluster
   api.CertRequest.TTL: >-
-    seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster
+    seconds for which the certificate is valid. The default is one year, or ten years for a corosync cluster
   api.CheckStatus.Verdict: >-
     the overall result of the check. The value `failing` means that the check fails on most witnesses. The value `path`
     means that it fails on only some witnesses, which suggests a network problem
@@ -409,20 +412,21 @@ descriptions:
     the execution (one run of a recovery plan). In a dry run, the execution has no ID, has the state `pending`, and
     contains the results of its initial checks
   api.ExecutionBody.PreviousDurations: >-
-    for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent
-    waiting for operators
+    the durations of the plan's last three executions in seconds, newest first. They exclude the time spent waiting for
+    operators. Only a dry run returns this field
   api.ExecutionBody.Queued: >-
     true if the abort is queued until the witnesses have elected a Raft leader. If the plan has paused client traffic,
     this witness resumes that traffic without waiting for the election
   api.FailsafeReport.Active: >-
-    true if the primary's lease renewal is overdue, but the primary keeps running because the standbys have promised not
-    to take over. Only the primary sends this field
+    true if the primary is running in failsafe mode. Its lease renewal is then overdue, but it keeps running because the
+    standbys have promised not to take over. Only the primary sends this field
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
     the maximum number of seconds that the primary may still run in failsafe mode. In this mode, the primary runs only
-    while each standby keeps promising not to take over. A standby sends this field after it stops making these
-    promises. The value is the time until its last promise expires, plus the time that the primary needs to stop
+    while each standby keeps sending it a time-limited promise not to take over. A standby sends this field after it has
+    stopped sending these promises. The value is the time until the standby's last promise expires, plus the time that
+    the primary needs to stop
   api.FailsafeReport.Stopped: >-
     confirms that this standby no longer helps the primary keep running in failsafe mode. The witnesses request this by
     setting `failsafe.stop` in a lease response. After the standby has complied, set this field to `failsafe.generation`
@@ -445,14 +449,15 @@ descriptions:
     the name of the person who makes the request. A service account can set this field to the user on whose behalf it
     acts. For an authenticated user, the field is ignored, and the user's own name is recorded
   api.FenceRequest.Failover: >-
-    the primary to replace. Set this field if the power-off is meant to trigger a failover. The request is then refused
-    if the host does not run this primary, if the host also runs another primary, or if no replica can be promoted
+    the primary that should be replaced by a replica. Set this field if the power-off is meant to trigger a failover.
+    The request is then refused if the host does not run this primary, if the host also runs another primary, or if no
+    replica can be promoted
   api.FenceRequest.IdempotencyKey: >-
     an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
     Only the keys of the latest 500 requests are stored
   api.FenceRequest.Requester: >-
-    the cluster node on whose behalf a service account sends the request, given as a host name, an address or a member
-    name. The request is refused if that node is on the losing side of a network partition
+    the cluster node on whose behalf a service account sends the request. Give a host name, an address or a member name.
+    The request is refused if that node is on the losing side of a network partition
   api.FenceRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.LastDrill.Result: >-
@@ -488,14 +493,14 @@ descriptions:
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
     release was planned
   api.MemberReport.HasAllWrites: >-
-    true if this member was the primary, has restarted, and still has every write that it sent to its replicas. The
-    witnesses check this claim against the positions of the replicas before they promote the member again
+    true if this member restarted while it was the primary, and lost none of its replicated writes. The witnesses check
+    this claim against the positions of the replicas before they promote the member again
   api.MemberReport.LostWrites: >-
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member might be accepting writes without holding the lease. In a new cluster that has had no lease
-    holder yet, this value prevents all other members from becoming the primary
+    true if the member might be accepting writes without holding the lease. In a new cluster in which no member has held
+    the lease yet, the value true prevents split-brain by keeping all other members from becoming the primary
   api.MemberReport.Mode: >-
     the primary's replication mode. Omit this field for asynchronous replication. The value `sync` means that every
     acknowledged write is also on a replica. The value `alone` means that a normally synchronous primary commits without
@@ -510,8 +515,8 @@ descriptions:
   api.MemberReport.SelfFencingTimeout: >-
     the longest time, in seconds, that self-fencing needs to stop the service after the lease expires
   api.MemberReport.Seq: >-
-    the sequence number of this report within the session, used to ignore reports that arrive out of order. You must
-    increase it whenever `mode` changes
+    the sequence number of this status report within the client's session. The witnesses use it to ignore reports that
+    arrive out of order. You must increase it whenever `mode` changes
   api.MemberReport.StartsReadOnly: >-
     true if, after a boot, the service accepts no writes until it acquires the lease. The witnesses power the host on
     automatically only if this field is true
@@ -522,8 +527,8 @@ descriptions:
     the members whose service (such as the database) is unreachable from the primary. A switchover to one of these
     members is refused, but a failover to one of them is allowed
   api.MemberReport.Unreplicated: >-
-    the reason why the primary may have writes that its replicas lack, even if the replicas appear up to date. While
-    this field is set, no replica is promoted
+    the reason why the replicas may lack some of the primary's writes, even if they appear up to date. While this field
+    is set, no replica is promoted
   api.MemberReport.WritesBlocked: >-
     the reason why the primary accepts no writes. This field changes the cluster's health status, but does not cause a
     failover. Set it only for problems that a failover would not fix
@@ -549,7 +554,7 @@ descriptions:
   api.RequestView.Effect: >-
     what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
-    the round-trip time between the two witnesses in seconds (the minimum over the last 30 seconds, rounded)
+    the round-trip time between the two witnesses in seconds. It is the minimum over the last 30 seconds, rounded
   api.SBDStatus.WatchdogTimeout: >-
     the timeout that the kernel reports for the watchdog device that sbd uses
   api.SettingsRequest.ConfirmTimeout: >-
@@ -561,8 +566,8 @@ descriptions:
     refused if the plan, the current primaries or the targets have changed since that dry run
   api.StartExecutionRequest.Mode: >-
     how the plan moves the primaries. With `failover`, the plan powers off the current primaries, and writes that have
-    not reached a replica are lost. A primary is not powered off if it already matches the site or member in the field
-    `to`
+    not reached a replica are lost. A primary is not powered off if it is already at the destination (the site or member
+    in the field `to`)
   api.StepApprovalRequest.By: >-
     the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
     authenticated, the caller's own name is recorded instead of this value
@@ -591,8 +596,8 @@ descriptions:
     the member that is assumed to fail in this forecast. For a corosync cluster, this is the node whose failure would
     have the greatest impact
   forecast.Forecast.MeasuredFailovers: >-
-    the number of past failovers on which the estimate is based. Absent if the estimate is calculated from the settings
-    instead
+    the number of past failovers on which the estimated failover time is based. Absent if the estimate is calculated
+    from the settings instead
   forecast.Forecast.Outcome: >-
     the predicted outcome. The value `failover` means that a replica would be promoted automatically, and `down` means
     that no replica would be promoted automatically. The value `in-progress` means that a failover or switchover is
@@ -602,8 +607,8 @@ descriptions:
     host and its BMC fail together. The value `site` means that the primary's site fails, including all hosts, fence
     devices and witnesses at that site
   forecast.Scenario.MeasuredFailovers: >-
-    the number of past failovers on which the estimate is based. Absent if the estimate is calculated from the settings
-    instead
+    the number of past failovers on which the estimated failover time is based. Absent if the estimate is calculated
+    from the settings instead
   forecast.Scenario.Outcome: >-
     whether the failover needs an operator. The value is `unknown` if sites are not configured, or while a failover or
     switchover is running
@@ -625,7 +630,7 @@ descriptions:
     witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
   topology.SinglePoint.Clusters: >-
     up to 20 clusters that are affected, directly or through a dependency, if this component fails. If the witnesses
-    would lose their quorum, this list is empty, although every cluster is affected
+    would lose their quorum, every cluster is affected, and the clusters are not listed
   topology.SinglePoint.Stops: >-
     the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
     means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced

@@ -67,7 +67,8 @@ func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.
 	})
 	switch {
 	case at < 0 && in.Body.Disable != "":
-		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s", in.Zone)
+		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s",
+			strings.TrimSuffix(in.Zone, "."))
 	case in.Body.Disable == "start" && keys[at].OrphanedAt == 0 && a.backend.State().IsDisablingDNSSEC(keys[at].Zone):
 		// Only the Raft leader may restart the process of disabling DNSSEC. The key of a zone that
 		// is no longer configured (OrphanedAt is not 0) is exempt, because "start" then deletes it.
@@ -77,7 +78,7 @@ func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.
 	case at < 0:
 		return nil, errorf(entry.CodeConflict,
 			"there is no DS record to confirm for zone %s, because no new DNSSEC key is pending. Check `witnessctl "+
-				"dns key list`", in.Zone)
+				"dns key list`", strings.TrimSuffix(in.Zone, "."))
 	}
 	stage := map[string]string{
 		"":             zone.KeyActive,

@@ -411,7 +411,7 @@ func (a *API) operationTable() map[string][]operation {
 				route:      "POST /v1/clusters/{cluster}/pause",
 				permission: access.PermissionSwitchover,
 				register:   serveJSON(a.newMaintenanceHandler(true)),
-				summary:    "Put a lease cluster into maintenance mode",
+				summary:    "Put a cluster with `kind: lease` into maintenance mode",
 			},
 			{
 				id:         "resume-cluster",
@@ -563,7 +563,7 @@ func (a *API) operationTable() map[string][]operation {
 				urgent:     true,
 				routine:    true,
 				register:   serveJSON(a.acquireLease),
-				summary:    "Start or renew a member's session, and acquire the lease if it is available",
+				summary:    "Register a member or renew its registration, and acquire the lease if it is available",
 			},
 			{
 				id:         "renew",
@@ -572,7 +572,7 @@ func (a *API) operationTable() map[string][]operation {
 				urgent:     true,
 				routine:    true,
 				register:   serveJSON(a.renewLease),
-				summary:    "Renew a member's session, report its status, and get its next action",
+				summary:    "Renew a member's registration and any lease, report its status, and get its next action",
 			},
 			{
 				id:         "renew-all",

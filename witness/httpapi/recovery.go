@@ -119,7 +119,7 @@ func canReadAllClusters(canRead func(cluster, host string) bool, clusters []stri
 
 type planInput struct {
 	Plan      string `path:"plan" maxLength:"63" doc:"name of a configured plan, or the name of a cluster to use its generated plan"`
-	Generated bool   `query:"generated" doc:"return the default steps that Quorate generates for the plan's clusters, even if the plan defines its own steps"`
+	Generated bool   `query:"generated" doc:"return the default steps that Quorate generates for the plan's clusters. Any steps that the plan itself defines are ignored"`
 	ReadInput
 }
 

@@ -157,7 +157,10 @@ func onlyPendingApprovalStep(e *recovery.Execution) (string, error) {
 	if len(pending) == 1 {
 		return pending[0], nil
 	}
-	situation := "not waiting for approval (state: " + e.State + ")"
+	situation := "not waiting for approval. Its state is `" + e.State + "`"
+	if e.State == recovery.Undoing {
+		situation = "not waiting for approval. It is undoing its changes"
+	}
 	if len(pending) > 1 {
 		situation = "waiting at several approval steps. Specify one of these steps: " + textutil.JoinFirst(pending, 5)
 	}

@@ -306,7 +306,7 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// The router would redirect such a path, and an empty name could then select another operation.
 	if p := r.URL.EscapedPath(); p != path.Clean(p) {
 		a.writeError(dw, r, errorf(entry.CodeNotFound,
-			"the URL path %s is invalid. One of its segments is empty, `.` or `..`. Check for a missing name", p))
+			"the URL path is invalid, because a segment is empty or is `.` or `..`. Check for a missing name in %s", p))
 		return
 	}
 	a.mux.ServeHTTP(dw, r)

@@ -65,7 +65,8 @@ func findComponents(texts []string, known []service.Component) ([]service.Compon
 		return components, nil
 	}
 	slices.Sort(alternatives)
-	return nil, errorf(entry.CodeNotFound, "the configuration does not contain %s, or you cannot view it. "+
-		"Components of the same kind: %s", textutil.JoinFirst(unknown, 10),
+	return nil, errorf(entry.CodeNotFound, "cannot simulate the failure of an unknown component. "+
+		"Not configured, or not visible to you: %s. Available components of the same kind: %s",
+		textutil.JoinFirst(unknown, 10),
 		textutil.OrDefault(textutil.JoinFirst(slices.Compact(alternatives), 20), "none"))
 }

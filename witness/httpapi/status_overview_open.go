@@ -161,6 +161,8 @@ func listRunningActivities(
 			state := e.State
 			if e.Paused != nil {
 				state = "paused"
+			} else if e.State == recovery.Undoing {
+				state = "undoing its changes"
 			}
 			finished := filterSlice(e.Steps, (*recovery.Step).HasEnded)
 			steps := textutil.FormatCount(len(e.Steps), "step")

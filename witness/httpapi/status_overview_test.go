@@ -51,7 +51,7 @@ func TestOverviewHasTheWorstFirst(t *testing.T) {
 		fmt.Sprint(1, 20, true, "demo", "demo"))
 	loseQuorum(d)
 	assertContains(t, d.getOverview("viewer", "?q=demo").Services[0].Reason, "may be outdated",
-		"last known status was failover")
+		"last known status was `failover`")
 }
 
 // The overview of a restricted reader is unaffected by what happens in other clusters.

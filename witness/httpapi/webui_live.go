@@ -60,9 +60,10 @@ func (a *API) streamLiveReads(ctx context.Context, in *liveInput) (*huma.StreamR
 	}
 	if len(errs) > 0 {
 		return nil, errorf(entry.CodeInvalid,
-			"cannot stream %s. The paths that you pass in the `read` parameter must not use "+
-				"the query parameters `index`, `wait` or `consistent`. "+
-				"Only GET endpoints that return an ETag header can be streamed", strings.Join(errs, ", "))
+			"cannot stream a path in the `read` parameter. "+
+				"Each path must be a GET endpoint that returns an ETag header, "+
+				"and must not use the query parameters `index`, `wait` or `consistent`. Rejected paths: %s",
+			strings.Join(errs, ", "))
 	}
 	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {
 		writeEventStreamHeader(w)

@@ -115,7 +115,7 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 			Code: entry.CodeRefused,
 			Rule: "settings.move",
 			Msg: "cannot change the address of " + n.Name + ". The change disconnects this witness briefly, " +
-				"and too few others are up to keep a quorum. Bring all other witnesses back up first",
+				"and the remaining witnesses could not keep a quorum. Bring all other witnesses back up first",
 		}
 	}
 	if unhealthy := n.firstUnhealthyPeer(); preview.Risky && !in.Force && unhealthy != "" {

@@ -263,7 +263,8 @@ func (c *Core) AdmitAction(s *witness.State, a *cluster.Action) (execute bool, i
 		return false, nil
 	}
 	if err := s.CheckActionMayStart(s.Action(a.ID)); err != nil {
-		result := c.unknownResult(a, "not executed: "+err.Error())
+		result := c.unknownResult(a, "the action was canceled. Reason: "+err.Error()+
+			". An earlier attempt may already have sent the power command")
 		return false, &result
 	}
 	return true, nil

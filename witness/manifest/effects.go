@@ -7,9 +7,9 @@ var changeEffects = map[string]string{
 	"+sites":       "hosts and witnesses can be assigned to this site",
 	"-sites":       "hosts and witnesses can no longer be assigned to this site",
 	"sites.region": "`region` is for information only and changes no behavior",
-	"sites.jurisdiction": "the jurisdiction is used for data residency rules. " +
-		"If a site has no healthy target, DNS pools with `routing_policy: network` prefer another site in the same " +
-		"jurisdiction",
+	"sites.jurisdiction": "the jurisdiction is used for data residency rules. It also affects DNS pools with " +
+		"`routing_policy: network`. If a client's site has no healthy server, such a pool prefers another site in " +
+		"the same jurisdiction",
 	"sites.egress_price": "this price per GiB is used only to show the cost of replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
@@ -58,8 +58,8 @@ var changeEffects = map[string]string{
 	"clusters.on_unconfirmed_fencing": "this setting applies when the old primary cannot be confirmed off. " +
 		"The value `block` makes the failover wait. The value `lease-expiry` lets the failover continue after the " +
 		"lease has expired, which risks split-brain",
-	"clusters.self_fencing_margin": "this safety margin delays each failover that relies on a watchdog or on lease " +
-		"expiry",
+	"clusters.self_fencing_margin": "the old primary gets this much extra time to stop itself. This delays each " +
+		"failover that relies on a watchdog or on lease expiry",
 	"clusters.guest_watchdog": "the value `assume` allows a failover to rely on the watchdog of a VM. " +
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
@@ -84,13 +84,13 @@ var changeEffects = map[string]string{
 		"Otherwise the wrong partition can get the quorum device's vote at startup",
 	"clusters.strict_lms": "if the value is `yes`, the quorum device's `lms` algorithm behaves exactly as in " +
 		"corosync-qnetd. That includes the known defects of corosync-qnetd",
-	"clusters.ttl": "the primary's lease lasts this long without a renewal. " +
-		"Each member keeps using the previous `ttl` until it starts a new session, for example when its agent restarts",
+	"clusters.ttl": "the primary's lease lasts this long without a renewal. A running member keeps the previous " +
+		"`ttl` until it registers with the witnesses again, for example when its agent restarts",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
-	"clusters.self_fencing": "this key sets how a failed primary must stop itself. " +
-		"The default, `watchdog`, requires a hardware watchdog. " +
-		"The value `software` relies on witness-agent, even without a watchdog, which risks split-brain. " +
-		"If the cluster also has `fencing: self`, a member that cannot stop itself this way is never promoted",
+	"clusters.self_fencing": "this setting controls how a failed primary must stop itself. The default, `watchdog`, " +
+		"requires a hardware watchdog. The value `software` trusts witness-agent to stop the primary without a " +
+		"watchdog, which risks split-brain. If the cluster has `fencing: self`, only members that can stop " +
+		"themselves in the required way are promoted",
 	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
@@ -138,7 +138,7 @@ var changeEffects = map[string]string{
 	"+third_parties":      "services and hosts can depend on this third party",
 	"-third_parties":      "services and hosts can no longer depend on this third party",
 	"third_parties":       "this setting describes the third party, and does not affect failovers",
-	"third_parties.check": "this health check shows whether the external provider is up",
+	"third_parties.check": "this health check shows whether the third party is up",
 
 	"+services": "the service appears in `witnessctl service list`. " +
 		"Its clusters inherit the service's tier, unless they have their own tier",
@@ -148,17 +148,16 @@ var changeEffects = map[string]string{
 		"The service's clusters inherit the tier, unless they have their own tier",
 	"services.depends_on": "the status of the service depends on these components. " +
 		"The listed clusters inherit the service's tier, unless they have their own tier",
-	"services.environment": "the risk report and network drill safety checks depend on whether the service " +
-		"is in production",
+	"services.environment": "whether the service is in production affects the risk report and the safety checks for " +
+		"network drills",
 	"services.residency": "only members in the allowed jurisdictions can be promoted. A primary that is already " +
 		"running in another jurisdiction is not stopped",
 	"services.rto": "this RTO is the target for the downtime of the service",
 	"services.rpo": "this RPO is the target for the data loss of the service",
 
-	"+zones": "the witnesses serve this DNS zone",
-	"-zones": "the witnesses refuse DNS queries for this zone",
-	"zones.name": "the zone stays the same. Only the way in which its name is written changes, " +
-		"such as a trailing dot",
+	"+zones":             "the witnesses serve this DNS zone",
+	"-zones":             "the witnesses refuse DNS queries for this zone",
+	"zones.name":         "the zone stays the same. Only the spelling of its name changes, such as a trailing dot",
 	"zones.admin":        "this contact appears in the SOA record of the zone",
 	"zones.ttl":          "clients can cache a DNS response for this long",
 	"zones.negative_ttl": "clients can cache a negative DNS response (NXDOMAIN) for this long",
@@ -183,8 +182,8 @@ var changeEffects = map[string]string{
 		"health check",
 	"pools.min_up": "an operator can take a target out of service only if at least this many healthy " +
 		"targets remain",
-	"pools.below_min_up": "this setting applies when fewer than `min_up` targets are healthy. " +
-		"With `all`, DNS then returns unhealthy targets too. By default, it returns only the healthy ones",
+	"pools.below_min_up": "this setting applies when fewer than `min_up` targets are healthy. With the value `all`, " +
+		"DNS then returns unhealthy targets too. By default, DNS returns only the healthy targets",
 	"pools.check":      "the witnesses check the health of the pool's targets with the new settings",
 	"pools.dns_policy": "the witnesses answer DNS queries for this pool with the new policy",
 	"+pools.targets":   "the target is included in DNS responses while it is healthy",
@@ -244,8 +243,8 @@ var changeEffects = map[string]string{
 	"-collectors": "audit events are no longer sent to this collector",
 	"collectors":  "audit events are sent to the collector with the new settings",
 
-	"+endpoints": "recovery plans can use this endpoint. The cluster's generated recovery plan includes the endpoint " +
-		"automatically",
+	"+endpoints": "recovery plans can use this endpoint. It is added automatically to the plan that Quorate " +
+		"generates for the endpoint's cluster",
 	"-endpoints": "recovery plans can no longer use this endpoint",
 	"endpoints": "the next recovery plan step for this endpoint uses the new settings. " +
 		"Test them with `witnessctl plan run PLAN --dry-run`",
@@ -258,8 +257,8 @@ var changeEffects = map[string]string{
 	"-freezes": "the change freeze no longer blocks planned switchovers",
 	"freezes":  "the change freeze blocks planned switchovers according to its new settings",
 
-	"+rules": "plan steps that violate this rule are blocked, unless an operator overrides the rule",
-	"-rules": "the rule no longer blocks any plan step",
+	"+rules": "recovery plan steps that violate this rule are blocked, unless an operator overrides the rule",
+	"-rules": "the rule no longer blocks any step of a recovery plan",
 	"rules":  "the steps of recovery plans are checked against the changed rule",
 
 	"+drills": "drills with an `interval` run automatically. To see when this drill runs next, use `witnessctl drill " +

@@ -133,8 +133,9 @@ func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.
 			if old.settings[key] == "" || !hasSameDestination(old, s) {
 				errs = append(errs, host.ValidationError{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, key),
-					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its `%s` setting. Replace the "+
-						"placeholder %s with the real secret",
+					Msg: fmt.Sprintf("%s needs the real value of `%s` instead of the placeholder %s. "+
+						"The placeholder works only if a secret is already stored "+
+						"and the non-secret settings are unchanged",
 						s.label, key, SecretMask),
 				})
 				continue

@@ -45,7 +45,7 @@ type QuorumStatus struct {
 	Voters           int `json:"voters"`
 	Alive            int `json:"alive" doc:"number of voting witnesses that respond"`
 	Majority         int `json:"majority" doc:"number of voting witnesses needed for a quorum"`
-	FailureTolerance int `json:"spare" doc:"number of voting witnesses that can still fail without a loss of quorum; negative if there is no quorum"`
+	FailureTolerance int `json:"spare" doc:"number of voting witnesses that can still fail without a loss of quorum. The value is negative if there is no quorum"`
 }
 
 // ChangeEvaluation is the predicted result of a membership change.
@@ -179,8 +179,8 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,
 			"after this change, a single witness failure would cause a loss of quorum. "+
-				"Add a witness first, or use `witnessctl witness replace`. "+
-				"Without this change, %d of the %d voting witnesses can fail safely",
+				"Currently, the quorum survives the failure of %d of the %d voting witnesses. "+
+				"Add a witness first, or use `witnessctl witness replace`",
 			before.FailureTolerance, before.Voters)
 	}
 }
@@ -234,7 +234,7 @@ func (j *changeEvaluator) evaluateUpdate(name, peer string) error {
 		}
 	}
 	j.result.Steps = append(j.result.Steps,
-		fmt.Sprintf("check that %s responds at %s, and use that address instead of its old address %s",
+		fmt.Sprintf("check that %s responds at %s, and use that address instead of %s",
 			name, peer, witness.Peer))
 	witness.Peer = peer
 	witness.Alive = true

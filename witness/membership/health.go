@@ -75,12 +75,12 @@ func formatHealthyCount(healthy, voters int, impaired []health.Impairment) strin
 	return fmt.Sprintf("%d of %d witnesses %s healthy", healthy, voters, textutil.IsOrAre(healthy))
 }
 
-// formatImpairments returns the descriptions of the impairments, each preceded by "; ", so that the
-// result can be appended to a sentence.
+// formatImpairments returns one sentence for each impairment. The result starts with a period, so
+// that it can be appended to a sentence.
 func formatImpairments(impaired []health.Impairment) string {
 	var text strings.Builder
 	for i := range impaired {
-		text.WriteString("; " + impaired[i].Text())
+		text.WriteString(". Witness " + impaired[i].Text())
 	}
 	return text.String()
 }

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -38,6 +39,10 @@ var dependencyAdvice = map[string]string{
 		"A wrong clock breaks certificates and DNSSEC, but not failover decisions. " +
 		"Configure several time sources",
 }
+
+// resourceNouns has the noun that messages use for a kind of shared resource, if it differs from
+// the kind.
+var resourceNouns = map[string]string{"feed": "power feed", "identity": "identity provider"}
 
 // RoundTrips holds measured round-trip times, indexed by the measuring witness and then its peer.
 type RoundTrips map[string]map[string]time.Duration
@@ -117,19 +122,21 @@ func sharedResourceRisks(kind string, groups map[string][]string, voters int, im
 			}
 		}
 		risk := PlacementRisk{Kind: kind, Name: name, Witnesses: names, Fatal: remaining < voters/2+1}
-		resource := strings.TrimSpace(kind + " " + name)
+		resource := strings.TrimSpace(cmp.Or(resourceNouns[kind], kind) + " " + name)
+		last := len(names) - 1
+		witnesses := strings.Join(names[:last], ", ") + " and " + names[last]
 		if advice := dependencyAdvice[kind]; advice != "" {
 			risk.Fatal = false // The witnesses keep their quorum without this service.
 			risk.Text = fmt.Sprintf("%s depend on the same service (%s). %s",
-				strings.Join(names, " and "), resource, advice)
+				witnesses, resource, advice)
 		} else if risk.Fatal {
 			risk.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, "+
 				"because only %d of %d witnesses %s left. Move one of these witnesses",
-				strings.Join(names, " and "), resource, remaining, voters, textutil.IsOrAre(remaining))
+				witnesses, resource, remaining, voters, textutil.IsOrAre(remaining))
 		} else {
 			risk.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left, which is still a quorum. "+
 				"Separate these witnesses if you can, so that they do not fail together",
-				strings.Join(names, " and "), resource, remaining, voters, textutil.IsOrAre(remaining))
+				witnesses, resource, remaining, voters, textutil.IsOrAre(remaining))
 		}
 		out = append(out, risk)
 	}

@@ -21,7 +21,8 @@ func NewAuditCollector(
 		"last_hash": newGauge("First 48 bits of the hash of the newest event in the audit log. " +
 			"Witnesses that report the same last sequence number must report the same hash."),
 		"archived_sequence": newGauge("Sequence number of the newest event in the audit archive of this witness."),
-		"checkpoint_sequence": newGauge("Sequence number of the newest event that the witness has archived and signed.",
+		"checkpoint_sequence": newGauge(
+			"Sequence number of the newest event that the witness named in the label has archived and signed.",
 			"witness"),
 		"forwarded_sequence": newGauge("Sequence number of the newest audit event that the log collector has accepted.",
 			"collector"),
@@ -56,8 +57,8 @@ func NewAuditCollector(
 // NewBackupCollector returns a collector for the age of the backups that this witness keeps.
 func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 	return newTableCollector("quorate_backup_", map[string]metric{
-		"last_success_timestamp_seconds": newGauge("Last time at which this witness was known to have an " +
-			"up-to-date backup, as a Unix timestamp. 0 if there is no backup."),
+		"last_success_timestamp_seconds": newGauge("Last time at which the newest backup on this witness was known " +
+			"to be up to date, as a Unix timestamp. 0 if there is no backup."),
 		"stale": newGauge(
 			"1 while the newest backup on this witness is older than the configuration allows.",
 		),
@@ -73,7 +74,8 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"quota_used_ratio": newGauge("Quota usage for the resource in the 'resource' label, from 0 to 1 (exhausted). "+
-			"Quotas apply per client and in total. The metric shows the highest usage among them.",
+			"The metric shows the fullest quota, which can be a per-client quota or the quota for all clients "+
+			"together.",
 			"port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),

@@ -20,7 +20,7 @@ var hostHardwareMetrics = map[string]metric{
 		"Time of the last attempt to read the host's BMC, as a Unix timestamp.", "host"),
 	"contract_end_timestamp_seconds": newGauge(
 		"Expiry time of the warranty, license or support contract, as a Unix timestamp. "+
-			"It expires at the end of its last valid day.",
+			"A contract expires at the end of its last valid day.",
 		"contract", "kind"),
 	"contract_cost": newGauge(
 		"Cost of renewing a warranty, license or support contract. The 'currency' label gives the currency. "+

@@ -48,23 +48,24 @@ var stateMetrics = map[string]metric{
 		"cluster. No partition has the vote during that time.", "cluster"),
 	"host_fenced": newGauge(
 		"1 if the host is fenced. Either it was confirmed off and has not been seen running since, or it was fenced "+
-			"from Ceph.", "host",
+			"through the Ceph blocklist.", "host",
 	),
 	"approvals_pending": newGauge(
-		"Number of requests that are waiting for approval by a second user.",
+		"Number of requests, such as power-offs, that are waiting for approval by a second user.",
 	),
 	"config_changes_pending":    newGauge("Number of configuration changes that are waiting for approval."),
 	"config_changes_unreviewed": newGauge("Number of emergency changes that no second user has reviewed yet."),
 	"host_fenceable": newGauge("1 if at least one witness can fence the host. "+
 		"0 if the fencing check failed on every witness that ran it. Absent while this is unknown.", "host"),
 	"fence_device_ready": newGauge(
-		"1 if the witness could use the fence device of the host at its last check.", "host", "device", "witness",
+		"1 if the witness in the 'witness' label could use the host's fence device at the last "+
+			"check.", "host", "device", "witness",
 	),
 	"fence_device_wrong": newGauge(
-		"1 while the fence device is not trusted. The device reported the host as off while the host was running.",
+		"1 while the fence device is not trusted, because it reported a running host as off.",
 		"host", "device",
 	),
-	"fence_device_tested": newGauge("1 if the fence device was seen to power the host off. "+
+	"fence_device_tested": newGauge("1 if the witnesses have seen the fence device power off the right host. "+
 		"0 if the device is untested, so it might be connected to the wrong machine.", "host", "device"),
 	"host_fencing_duration_seconds": newGauge(
 		"Typical time from the start of a power-off until the host is confirmed off.", "host",
@@ -87,7 +88,7 @@ var stateMetrics = map[string]metric{
 	"kv_revision":   newGauge("Current revision of the etcd key-value store."),
 	"kv_size_bytes": newGauge("Size of the etcd key-value store, including its history."),
 	"config_version": newGauge(
-		"Version of the cluster configuration, which is the Raft log index of its last change.",
+		"Version of the Quorate configuration, which is the Raft log index of its last change.",
 	),
 	"dns_last_change_index": newGauge("Raft log index of the last change to a DNS response."),
 	"raft_clock_seconds": newGauge("Internal clock of the witness cluster. " +
@@ -103,8 +104,8 @@ var stateMetrics = map[string]metric{
 		"scenario. The 'evidence' label shows how Quorate would confirm that the old primary has stopped.",
 		"cluster", "scenario", "evidence"),
 	"cluster_failover_estimated_loss": newGauge("Estimated data loss of an automatic failover in bytes of WAL, by "+
-		"failure scenario. With asynchronous replication, the real loss can be higher. For clusters of kind 'lease', "+
-		"the unit is that of the replication position that the members report, which may not be bytes.", "cluster",
+		"failure scenario. With asynchronous replication, the real loss can be higher. Members of a cluster "+
+		"configured with 'kind: lease' may report another unit, such as transactions.", "cluster",
 		"scenario", "replication"),
 	"cluster_residency_violations": newGauge("Number of members located where data residency rules do not allow them. "+
 		"Absent if none of the cluster's services has a data residency requirement.", "cluster"),

@@ -137,7 +137,8 @@ func Validate(v *host.Validator, list []PoolSpec) {
 		v.CheckName(seen, at+".name", p.Name, "pool")
 		if !v.DefinedNames("zone")[textutil.FQDN(p.Zone)] {
 			v.AddMissing("zone", textutil.FQDN(p.Zone), at+".zone",
-				"pool %q refers to zone %s, which is not configured", p.Name, textutil.FQDN(p.Zone))
+				"pool %q refers to zone %s, which is not configured",
+				p.Name, strings.TrimSuffix(textutil.FQDN(p.Zone), "."))
 		}
 		v.OneOf(at+".routing_policy", p.RoutingPolicy, "", RoutingOrdered, RoutingAll, RoutingWeighted, RoutingNetwork)
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
@@ -153,8 +154,8 @@ func Validate(v *host.Validator, list []PoolSpec) {
 			v.Add(at, negative, p.Name, "failback_after")
 		}
 		if p.MinUp > len(p.Targets) {
-			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %d targets",
-				p.Name, p.MinUp, len(p.Targets))
+			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %s",
+				p.Name, p.MinUp, textutil.FormatCount(len(p.Targets), "target"))
 		}
 		validateCheck(v, at+".check", p)
 		v.CheckDNSPolicy(at+".dns_policy", &p.DNSPolicy, "last-good", "all")

@@ -442,8 +442,8 @@ func (tx Tx) Abort(cmd Abort) {
 			execution.ID)
 		// A rollback itself can be aborted.
 	case execution.State != Running && (cmd.Rollback || execution.FinalState != RolledBack):
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot abort execution %d, because its state is already %s",
-			execution.ID, execution.State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot abort execution %d, because it %s",
+			execution.ID, execution.describeState())
 	default:
 		execution = execution.clone()
 		execution.RollbackBy = cmd.Operator

@@ -217,15 +217,18 @@ func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []hea
 	if anyoneMayApprove || step.ID == AlertAckStepID || len(users) >= required {
 		return nil
 	}
-	listed := textutil.OrDefault(textutil.JoinFirst(step.Approvers, 5), "any approver")
+	listed := ""
+	if len(step.Approvers) > 0 {
+		listed = " from " + textutil.JoinFirst(step.Approvers, 5)
+	}
 	suffix := ""
 	if execution.Who.By != "" {
 		suffix = " other than the requester"
 	}
 	return []health.Finding{
 		execution.ApplyOverride(newRefusal("approval.no-approver",
-			"step %q cannot be approved, because there are too few approvers. The step needs %s from %s. "+
-				"The affected clusters (%s) have %s%s. See `witnessctl access list`",
+			"step %q cannot be approved, because there are too few approvers. The step needs %s%s, "+
+				"but the affected clusters (%s) have %s%s. See `witnessctl access list`",
 			step.ID, textutil.FormatCount(required, "approval"), listed,
 			textutil.JoinFirst(b.ClustersAffectedBy(execution), 5), textutil.FormatCount(len(users),
 				"eligible approver"),

@@ -468,11 +468,11 @@ func (v View) DescribeRejoin(c *cluster.Cluster, members []string) (haveRejoined
 			advice = ". Its host " + host + " may still be on the Ceph blocklist. " +
 				"Reboot that host, then run `witnessctl fence unblock " + host + " --reason TEXT`"
 		} else if v.State.clusters.Host(host).Fenced {
-			advice = ". Rejoining can discard data that exists only on that host, so save such data first. To power " +
-				"the host on, run `witnessctl fence on " + host +
-				" --reason TEXT`"
+			advice = ". Host " + host + " may have writes that the current primary lacks, and rejoining can " +
+				"discard them. Save those writes if you need them. Then power the host on with " +
+				"`witnessctl fence on " + host + " --reason TEXT`"
 		}
-		return false, fmt.Sprintf("%s has not rejoined as a replica yet: %v%s", member, err, advice)
+		return false, fmt.Sprintf("%s has not rejoined as a replica yet. Current status: %v%s", member, err, advice)
 	}
 	if len(members) == 1 {
 		return true, members[0] + " has rejoined as a replica"

@@ -197,6 +197,27 @@ type Outcome struct {
 // IsOpen reports whether the execution has not ended yet.
 func (e *Execution) IsOpen() bool { return e.State == Running || e.State == Undoing }
 
+// describeState returns a predicate, such as "has already completed", that explains why an execution
+// is not running.
+func (e *Execution) describeState() string {
+	switch e.State {
+	case Undoing:
+		if e.FinalState == RolledBack {
+			return "is already being rolled back"
+		}
+		return "is already cleaning up before it ends"
+	case Completed:
+		return "has already completed"
+	case Stopped:
+		return "has already stopped after a failure"
+	case Aborted:
+		return "was already aborted"
+	case RolledBack:
+		return "was already rolled back"
+	}
+	return "is not running"
+}
+
 // IsFinalizing reports whether a running execution has no active drain, and only has to wait for
 // standbys and take backups. It then no longer blocks other executions, and can no longer be rolled
 // back.

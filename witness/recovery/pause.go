@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/message"
 )
@@ -59,8 +60,8 @@ func (tx Tx) pauseOrResume(c PauseCommand) {
 	case strings.TrimSpace(c.Who.By) == "" || strings.TrimSpace(c.Who.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "the requester's name (--by) and a reason (--reason) are required")
 	case e.State != Running:
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot pause or resume execution %d, because its state is %s",
-			e.ID, e.State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot pause or resume execution %d, because it %s",
+			e.ID, e.describeState())
 	case c.Resume:
 		tx.resumeExecution(e.clone(), c.Who.Truncated())
 	default:
@@ -176,8 +177,15 @@ func (b *State) checkResumable(execution *Execution, now entry.Time) error {
 		}
 		// The ID of a transition is a Raft log index, so it can be compared with that of the pause.
 		if last.ID > pause.Index && !slices.ContainsFunc(execution.Steps, causedLast) {
-			return fmt.Errorf("a %s of %s occurred during the pause, so the remaining steps may no longer be safe",
-				last.Kind, c.Name)
+			event := "a " + last.Kind + " of"
+			switch last.Kind {
+			case cluster.TransitionHandover:
+				event = "a change of primary in"
+			case cluster.TransitionInterruption:
+				event = "an interruption of writes to"
+			}
+			return fmt.Errorf("%s %s occurred during the pause, so the remaining steps may no longer be safe",
+				event, c.Name)
 		}
 	}
 	if now > pause.Until {

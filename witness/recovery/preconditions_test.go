@@ -111,7 +111,7 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
   - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
   - {name: spare, clusters: [db], invariant: has-replica}`)
-	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "no postgres entry in `endpoints`")
+	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "a working postgres entry in `endpoints`")
 	r.standbys = []recovery.StandbyLag{{Member: "s", Measured: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.expectRefusal(recovery.StartRequest{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0

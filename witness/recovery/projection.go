@@ -213,8 +213,8 @@ func (w *projection) checkSharedHost(s *StepSpec, target string) (out []health.F
 		primaryIsHere := w.State.LocateMember(c.Spec, w.projectedPrimary(c)).Host == host
 		if c.Name != s.Cluster && primaryIsHere && !w.hasSuccessor(c, host) {
 			out = append(out, w.execution.ApplyOverride(newRefusal(cluster.RuleSharedHost,
-				"%s also runs the healthy primary of %s. No other member of %[2]s could be promoted. "+
-					"Powering this host off would take %[2]s down", host, c.Name)))
+				"powering off %s would take down another cluster, %s. The host also runs the healthy primary of "+
+					"%[2]s, and no other member of that cluster could be promoted", host, c.Name)))
 		}
 	}
 	return out

@@ -215,7 +215,13 @@ func (r *RuleSpec) allowsLag(standby StandbyLag) bool {
 }
 
 // String returns the name of the member and a description of its lag.
-func (s StandbyLag) String() string { return s.Member + " (" + s.DescribeLag() + ")" }
+func (s StandbyLag) String() string {
+	if s.IneligibleReason == "" && !s.Measured { // DescribeLag would put several sentences in the parentheses.
+		return fmt.Sprintf("%s (%s behind at last report, time lag and sync state unknown without a working "+
+			"postgres entry in `endpoints`)", s.Member, textutil.FormatCount(s.LagBytes, "byte"))
+	}
+	return s.Member + " (" + s.DescribeLag() + ")"
+}
 
 // DescribeLag describes how much data a promotion of the member would lose, or why the member
 // cannot be promoted.
@@ -224,8 +230,8 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at last report. The time lag and sync state are unknown, because "+
-			"there is no postgres entry in `endpoints` or no current measurement",
+		return fmt.Sprintf("%s behind at last report. The time lag and sync state are unknown. "+
+			"Measuring them requires a working postgres entry in `endpoints`",
 			textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"
@@ -239,7 +245,7 @@ func (s StandbyLag) DescribeLag() string {
 func formatLag(bytes uint64, span time.Duration, withBytes, withSpan bool) string {
 	var parts []string
 	if withBytes {
-		parts = append(parts, fmt.Sprintf("%d bytes", bytes))
+		parts = append(parts, textutil.FormatCount(bytes, "byte"))
 	}
 	if withSpan {
 		parts = append(parts, span.Round(time.Millisecond).String())

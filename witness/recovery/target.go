@@ -316,9 +316,9 @@ func (v View) checkPrimaryChange(
 	if v.State.clusters.Host(host).Fenced {
 		return []health.Finding{
 			newRefusal("switchover.target", "cannot promote %s, because its host %s is powered off. "+
-				"When the host rejoins, it can discard writes that exist only there. "+
-				"If you need them, copy its disk first. Then run `witnessctl fence on %[2]s --reason TEXT` to power "+
-				"it on",
+				"The host may have writes that the current primary lacks, and rejoining can discard them. "+
+				"If you need those writes, copy the host's disk first. "+
+				"Then power the host on with `witnessctl fence on %[2]s --reason TEXT`",
 				target, host),
 		}
 	}

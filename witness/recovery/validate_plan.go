@@ -188,7 +188,8 @@ func (c checker) checkRequiredSettings(path string, plan *PlanSpec, step *StepSp
 	case StepCheck:
 		hasSinglePrimary := spec != nil && c.config.Traits(spec).SinglePrimary
 		if step.isAgentCheck() && hasSinglePrimary {
-			c.addRequirement(path, step, "a corosync cluster for the check `agent`. Remove `agent` from `checks`")
+			c.Add(path, "step %q cannot use the check `agent`, which requires a corosync cluster. "+
+				"Remove `agent` from `checks`", step.ID)
 		}
 		if step.isAgentCheck() && step.Endpoint != "" {
 			c.Add(path, "step %q cannot combine `endpoint` with `checks: [agent]`. Remove one of them", step.ID)

@@ -157,7 +157,7 @@ func TestRouterPasswordIsASecret(t *testing.T) {
 	}
 	moved := strings.Replace(exported, "10.0.1.1", "10.0.1.9", 1)
 	_, errs = manifest.Read(manifest.Source{Raw: []byte(moved)}).MergeInto(cfg, manifest.Checks{})
-	must.Contain(t, fmt.Sprint(errs), "you must provide its `password`")
+	must.Contain(t, fmt.Sprint(errs), "needs the real value of `password`")
 
 	// Encryption makes a password longer than the limit.
 	cfg.Routers[0].Settings["password"] = "sealed:v1:" + strings.Repeat("x", 150)

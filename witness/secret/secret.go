@@ -124,9 +124,9 @@ func (tx Tx) addDataKey(c DataKey) {
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"%d old keys are still in use, which is the maximum. "+
-				"Check `witnessctl secrets status`. To stop using the old keys, apply the configuration again with "+
-				"all its secrets", maxDataKeys)
+			"%d old keys are still in use, which is the maximum. Check `witnessctl secrets status`. To stop using "+
+				"the old keys, apply the configuration again with all its secrets. That encrypts the secrets with "+
+				"the current key", maxDataKeys)
 		return
 	}
 	seen := map[string]bool{}

@@ -66,7 +66,7 @@ func Combine(hosts []host.Host, reports map[string]Report, interval time.Duratio
 		if other != nil {
 			status.State = api.StorageUnknown
 			status.Text = "the agents on " + source.Host + " and " + other.Host + " report on different storage " +
-				"systems, but must all check the same one"
+				"systems. Configure all agents of this check to monitor the same system"
 			return status
 		}
 	}

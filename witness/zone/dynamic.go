@@ -102,7 +102,7 @@ func (s *Zones) setDynamicRecords(w DynamicRecords) (before DynamicRecords) {
 func (tx Tx) writeRecords(c WriteRecords) {
 	switch {
 	case !tx.State.Config.HasZone(c.Zone):
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", c.Zone)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", displayName(c.Zone))
 		return
 	case c.BaseIndex != tx.State.DNSIndex:
 		tx.Err = entry.Errorf(entry.CodeConflict,
@@ -113,7 +113,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
 			"TSIG key %s has reached its quota in zone %s (%d bytes of records). "+
 				"Delete records, move permanent records to the zone configuration, or use additional keys",
-			textutil.OrUnnamedUser(textutil.TruncateName(c.Key)), c.Zone, MaxDynamicRecordBytes)
+			textutil.OrUnnamedUser(textutil.TruncateName(c.Key)), displayName(c.Zone), MaxDynamicRecordBytes)
 		return
 	}
 	for _, w := range c.Others {

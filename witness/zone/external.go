@@ -104,7 +104,7 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		if v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
 			v.Add(path+".zone",
 				"zone %s is served by the witnesses, not by an external DNS provider. Replace this external record "+
-					"with a static CNAME record in the zone's `records`", textutil.FQDN(spec.Zone))
+					"with a static CNAME record in the zone's `records`", displayName(textutil.FQDN(spec.Zone)))
 		}
 		if !v.DefinedNames("provider")[spec.Provider] {
 			v.AddMissing("provider", spec.Provider, path+".provider",

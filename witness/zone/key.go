@@ -164,24 +164,25 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	at := tx.State.zoneKeyIndex(key.Zone, key.ID)
 	switch {
 	case at < 0 && !tx.State.Config.HasZone(key.Zone):
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", key.Zone)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", displayName(key.Zone))
 	case !key.isWellFormed():
 		tx.Err = entry.Errorf(entry.CodeInvalid,
 			"cannot add the DNSSEC key. "+
 				"The witness generated it without a valid ID, DS record or encrypted private key. Report this bug")
 	case at >= 0 && tx.State.zoneKeys[at].DS != key.DS:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s already has a different DNSSEC key with the ID %s. "+
-			"Run the command again to generate a key with another ID", key.Zone, key.ID)
+			"Run the command again to generate a key with another ID", displayName(key.Zone), key.ID)
 	case at < 0 && tx.State.IsDisablingDNSSEC(key.Zone):
 		tx.Err = entry.Errorf(entry.CodeConflict, "cannot add a key to zone %s while DNSSEC is being disabled. "+
-			"To keep DNSSEC, run `witnessctl dns key cancel-removal %s`", key.Zone, key.Zone)
+			"To keep DNSSEC, run `witnessctl dns key cancel-removal %s`", displayName(key.Zone),
+			displayName(key.Zone))
 	case at < 0 && tx.State.countKeys(key.Zone, key.ZSK) > 1:
 		tx.Err = entry.Refusedf("dns.rolling", "zone %s already has a DNSSEC key rollover in progress. "+
-			"Wait until it has finished. `witnessctl dns key list` shows the progress", key.Zone)
+			"Wait until it has finished. `witnessctl dns key list` shows the progress", displayName(key.Zone))
 	case key.ZSK && tx.State.countKeys(key.Zone, false) == 0:
 		tx.Err = entry.Errorf(entry.CodeConflict,
 			"cannot add a zone-signing key because zone %s is not signed yet. Run `witnessctl dns key add %s` first",
-			key.Zone, key.Zone)
+			displayName(key.Zone), displayName(key.Zone))
 	case at >= 0:
 		tx.State.zoneKeys = slices.Clone(tx.State.zoneKeys)
 		tx.State.zoneKeys[at].Private = key.Private
@@ -214,7 +215,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 
 // rolloverStageTexts explains each stage of a key to an operator.
 var rolloverStageTexts = map[string]string{
-	KeyIncoming: "The key is new, and resolvers must learn it first",
+	KeyIncoming: "The key is new, and resolvers must learn it before the next step",
 	KeyReady:    "The parent zone must publish the key's DS record next",
 	KeyActive:   "The key is already active",
 	KeyLeaving:  "The key has been replaced, and will be removed automatically",
@@ -236,7 +237,7 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	at := tx.State.zoneKeyIndex(c.Zone, c.ID)
 	if at < 0 {
 		tx.Err = entry.Errorf(entry.CodeNotFound,
-			"zone %s has no key %s. `witnessctl dns key list` shows its DNSSEC keys", c.Zone, c.ID)
+			"zone %s has no key %s. `witnessctl dns key list` shows its DNSSEC keys", displayName(c.Zone), c.ID)
 		return
 	}
 	if tx.State.zoneKeys[at].OrphanedAt != 0 {
@@ -253,8 +254,8 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	key := &keys[at]
 	if tx.State.Now < key.Until {
 		tx.Err = entry.Refusedf("dns.key-time", "the next rollover step for DNSSEC key %s of zone %s is not allowed "+
-			"yet. The key must stay in stage %q for another %s, until older records have expired from resolver caches",
-			key.ID, key.Zone, key.Stage, key.Until.Sub(tx.State.Now))
+			"yet. Wait for another %s, until the zone's older records have expired from resolver caches",
+			key.ID, displayName(key.Zone), key.Until.Sub(tx.State.Now))
 		return
 	}
 	var text message.Message
@@ -272,10 +273,9 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	case c.Stage == "" && key.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", key.ID, "zone", key.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %q is in the wrong stage for this command. "+
-			"%s. If you still need the command, retry when `witnessctl dns key list` shows that the key has "+
-			"left the stage %q",
-			key.ID, key.Zone, rolloverStageTexts[key.Stage], key.Stage)
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %s is in the wrong stage for this command. "+
+			"%s. `witnessctl dns key list` shows the next step for each key",
+			key.ID, displayName(key.Zone), rolloverStageTexts[key.Stage])
 		return
 	}
 	key.setStage(c.Stage, tx.State.Now, 0)

@@ -51,7 +51,7 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 		}
 	}
 	if last < 0 {
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no DNSSEC key-signing key", c.Zone)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no DNSSEC key-signing key", displayName(c.Zone))
 		return
 	}
 	from := keys[last].Stage
@@ -64,24 +64,26 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 		text = message.New("dnssec.ds-returned", "zone", c.Zone, "by", by)
 	case c.Stage == KeyEnding && isDisabling:
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"DNSSEC for zone %s is already being disabled. Check the progress with `witnessctl dns key list`", c.Zone)
+			"DNSSEC for zone %s is already being disabled. Check the progress with `witnessctl dns key list`",
+			displayName(c.Zone))
 	case c.Stage == KeyEnding:
 		text = message.New("dnssec.disabling", "zone", c.Zone, "by", by)
 	case c.Stage == KeyIncoming && !isDisabling:
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"DNSSEC is not being disabled for zone %s, so there is nothing to cancel", c.Zone)
+			"DNSSEC is not being disabled for zone %s, so there is nothing to cancel", displayName(c.Zone))
 	case c.Stage == KeyIncoming:
 		text = message.New("dnssec.kept",
 			"zone", c.Zone, "by", by, "wait_seconds", delay, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !isDisabling:
 		tx.Err = entry.Errorf(entry.CodeConflict, "the DS record of zone %s cannot be marked as removed yet. First "+
 			"start disabling DNSSEC with `witnessctl dns key remove %s`",
-			c.Zone, c.Zone)
+			displayName(c.Zone), displayName(c.Zone))
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", boundedDSTTL(c))
 	case c.Stage == "" && from == KeyLeaving && tx.State.Now < until:
 		tx.Err = entry.Refusedf("dns.key-time", "zone %s must stay signed for another %s. "+
-			"Resolvers that still cache its DS record would reject unsigned responses", c.Zone, until.Sub(tx.State.Now))
+			"Resolvers that still cache its DS record would reject unsigned responses",
+			displayName(c.Zone), until.Sub(tx.State.Now))
 	case c.Stage == "" && from == KeyLeaving:
 		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
@@ -90,9 +92,9 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 			next = "The DS record is already marked as removed. " +
 				"The keys will be deleted automatically when resolver caches have expired"
 		}
-		tx.Err = entry.Errorf(entry.CodeConflict, "this command does not apply to zone %s now. DNSSEC is "+
-			"being disabled. %s. Check the progress with `witnessctl dns key list`. The current stage is %q",
-			c.Zone, next, from)
+		tx.Err = entry.Errorf(entry.CodeConflict, "this command is not possible while DNSSEC for zone %s is "+
+			"being disabled. %s. Check the progress with `witnessctl dns key list`",
+			displayName(c.Zone), next)
 	}
 	if tx.Err != nil {
 		return

@@ -56,7 +56,8 @@ func (tx Tx) deleteOrphanedKeys(c AdvanceZoneKey) {
 	if c.Stage != KeyEnding && !hasRetentionExpired {
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is no longer configured, "+
 			"so its DNSSEC keys cannot be updated. "+
-			"Configure the zone again, or delete its DNSSEC keys with `witnessctl dns key remove %s`", c.Zone, c.Zone)
+			"Configure the zone again, or delete its DNSSEC keys with `witnessctl dns key remove %s`",
+			displayName(c.Zone), displayName(c.Zone))
 		return
 	}
 	tx.State.zoneKeys = slices.DeleteFunc(slices.Clone(tx.State.zoneKeys), func(k ZoneKey) bool {

@@ -30,7 +30,7 @@ func (s *Zones) AddZoneRemovals(losses *host.LossCollector, current, next []Zone
 		hasContent := staticLines > 0 || hasDynamicRecords || signed
 		switch {
 		case at < 0 && hasContent:
-			losses.Add(host.LossNames, "the witnesses will stop serving zone %s", textutil.FQDN(z.Name))
+			losses.Add(host.LossNames, "the witnesses will stop serving zone %s", displayName(textutil.FQDN(z.Name)))
 		case at >= 0 && staticLines > 0 && countRecordLines(next[at].Records) == 0:
 			losses.Add(host.LossNames,
 				"all static records of the zone will be removed. Save them first with `witnessctl dns export %s`",

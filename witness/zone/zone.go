@@ -150,17 +150,17 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 		}
 		for _, other := range textutil.SortedKeys(v.DefinedNames("zone")) {
 			if other == name {
-				v.Add(path+".name", "zone %s is defined twice", name)
+				v.Add(path+".name", "zone %s is defined twice", displayName(name))
 			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {
 				v.Add(path+".name", "zone %s overlaps zone %s, which is not allowed. "+
-					"A zone must not be a subdomain of another configured zone", name, other)
+					"A zone must not be a subdomain of another configured zone", displayName(name), displayName(other))
 			}
 		}
 		v.DefinedNames("zone")[name] = true
 		if len(spec.NS) == 0 {
 			v.Add(path+".ns",
 				"zone %s has no name servers. List the witnesses that serve the zone in `ns: [{name: …, address: …}]`",
-				name)
+				displayName(name))
 		}
 		for j, ns := range spec.NS {
 			if ns.Name == "" {
@@ -181,3 +181,7 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 		}
 	}
 }
+
+// displayName returns the name of a zone for a message. It omits the final dot, which would look
+// like the end of a sentence.
+func displayName(zone string) string { return strings.TrimSuffix(zone, ".") }

@@ -47,7 +47,7 @@ example, an account with --member pg1 can connect to the witnesses as pg1, but n
 A compromised node then cannot impersonate the other nodes.
 
 If the account is named after a node, --member defaults to that node. Pass --shared to turn
-off this default. Any node of the cluster can use an account that is not limited to a member.
+off this default. If an account is not limited to one node, all nodes of the cluster can use it.
 
 The first user that you create must be an admin. When you create that admin, the command enables
 access control and prints the admin's token. From then on, requests must be authenticated.`,
@@ -245,13 +245,13 @@ func (a *app) grantRole(c *cobra.Command) action {
 		"service-account if its role is cluster:NAME or etcd-reader, or if you pass --as or --owner. Other new "+
 		"accounts default to user")
 	c.Flags().BoolVar(&shared, "shared", false,
-		"let all nodes of the cluster use this account. By default, an account named after a node is limited to that "+
+		"let all nodes of the cluster use the account. By default, an account named after a node is limited to that "+
 			"node. Only for the role cluster:NAME")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "",
-		"user who is responsible for this service account (this user cannot approve the account's requests)")
+		"user who is responsible for the service account (the owner cannot approve the account's requests)")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil,
-		"common name (CN) of a client certificate that logs in as this account. Use this flag if your own CA issued a "+
+		"common name (CN) of a client certificate that logs in to the account. Use this flag if your own CA issued a "+
 			"certificate whose CN differs from the account name")
 	c.Flags().StringSliceVar(&logins, "login", nil,
 		"SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")
@@ -318,11 +318,11 @@ func appendMissing(have, more []string) []string {
 
 // addScopeFlags defines the flags that limit the scope of the grant g.
 func addScopeFlags(c *cobra.Command, g *api.Grant) {
-	c.Flags().StringVar(&g.Cluster, "cluster", "", "limit the role to this cluster and its hosts")
-	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
-	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
+	c.Flags().StringVar(&g.Cluster, "cluster", "", "limit the role to the given cluster and its hosts")
+	c.Flags().StringVar(&g.Site, "site", "", "limit the role to the given site")
+	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of the given tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"limit the account to acting as this host, so that it cannot send requests in another host's name. "+
+		"host on whose behalf the account sends requests. The account cannot act as any other host. "+
 			"Only for the roles fencer and storage-agent")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node. Only for the role cluster:NAME")
@@ -333,11 +333,17 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 func (a *app) revokeRole(c *cobra.Command) action {
 	var g api.Grant
 	addScopeFlags(c, &g)
+	for _, name := range []string{"cluster", "site", "tier", "as", "member"} {
+		c.Flags().Lookup(name).Usage = "value of --" + name + " with which the role was granted"
+	}
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
 		return a.editPrincipal(ctx, args[0], false, func(request *api.PrincipalRequest) error {
 			i := slices.Index(request.Roles, g)
 			if i < 0 {
+				if len(request.Roles) == 0 {
+					return fmt.Errorf("%s does not have the role %s. The account has no roles", args[0], g)
+				}
 				return fmt.Errorf("%s does not have the role %s. Its roles are: %s",
 					args[0], g, formatGrants(request.Roles))
 			}

@@ -38,8 +38,8 @@ func (a *app) reviewAccess(c *cobra.Command) action {
 	var unused, expiring time.Duration
 	var certify, markdown bool
 	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour,
-		"report accounts and tokens that have been unused for this long")
-	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "report tokens that expire within this time")
+		"report accounts and tokens that have been unused for the given duration")
+	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "report tokens that expire within the given duration")
 	c.Flags().BoolVar(&certify, "certify", false,
 		"record in the audit log that you have reviewed and approved the access of the listed accounts. "+
 			"Requires --reason")
@@ -155,7 +155,8 @@ func reviewPrincipal(principal *api.PrincipalView, now time.Time, unused, expiri
 		row.Notes = append(row.Notes, "has no owner (name a responsible user with `witnessctl access grant --owner`)")
 	}
 	if others := slices.Concat(principal.Certificates, principal.Logins); len(others) > 0 {
-		row.Notes = append(row.Notes, "can also authenticate as "+strings.Join(others, ", "))
+		row.Notes = append(row.Notes,
+			"can also log in with these certificate names or SSO identities: "+strings.Join(others, ", "))
 	}
 	for _, token := range principal.Tokens {
 		switch {

@@ -53,7 +53,7 @@ func (a *app) createToken(c *cobra.Command) action {
 	var ttl time.Duration
 	var roles []string
 	c.Flags().DurationVar(&ttl, "ttl", 0, "lifetime of the token (default: valid until revoked)")
-	c.Flags().StringArrayVar(&roles, "role", nil, "limit the token to this role, such as viewer or 'viewer "+
+	c.Flags().StringArrayVar(&roles, "role", nil, "limit the token to the given role, such as viewer or 'viewer "+
 		"site=north' (repeatable)")
 	c.Flags().StringVar(&description, "description", "", "description of the token's purpose")
 	return func(ctx context.Context, args []string) error {

@@ -273,7 +273,7 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 				continue
 			}
 			if err != nil || address == "" {
-				return fmt.Errorf("%s has no fence device. "+
+				return fmt.Errorf("cannot adopt the cluster, because no fence device was given for host %s. "+
 					"If the host has a BMC, use --bmc %[1]s=https://USER@ADDRESS. For virtual machines, "+
 					"use --vm-platform. If the hosts have no BMC, use --fencing self. For other devices, "+
 					"see docs/guides/fence-devices.md", h.Name)
@@ -400,7 +400,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 			kind = "VM platform"
 		}
 		errs = append(errs,
-			fmt.Errorf("the witnesses cannot use the %s of %s for fencing: %s", kind, h.Name, cause))
+			fmt.Errorf("the witnesses cannot use the %s of %s for fencing. Cause: %s", kind, h.Name, cause))
 	}
 	if len(errs) > 0 {
 		return &exitError{

@@ -74,8 +74,8 @@ func checkDeviceConflicts(found, current *witness.Config) (warnings []string, er
 			switch {
 			case h.Name != owner && usesDevice(h):
 				errs = append(errs, fmt.Errorf("the fence device %s already belongs to host %s. "+
-					"The adoption needs the same name for the device of %s. Nothing was changed. Rename the existing "+
-					"device, and run this command again", d.Name, h.Name, owner))
+					"This command would create a new device with that name for host %s. Nothing was changed. "+
+					"Rename the existing device, and run this command again", d.Name, h.Name, owner))
 			case h.Name == owner && len(h.Fence) > 0 && !usesDevice(h):
 				warnings = append(warnings, fmt.Sprintf("%s already has a fence device, so the new device %s will "+
 					"not be used. To use the new device, add it to the host's `fence` list with `witnessctl apply`.",

@@ -101,7 +101,7 @@ func (o *adoptOptions) checkPairFlags() error {
 		return fmt.Errorf("invalid --replication %q. Use sync or async", p.replication)
 	case len(p.replicaClients) > 0 && len(p.mariadb) == 0:
 		return errors.New("--replica-clients is for MariaDB only. " +
-			"A Redis replica accepts connections from all clients. Remove the flag")
+			"Quorate does not limit connections to a Redis or Valkey replica. Remove the flag")
 	case o.siteFailover != "":
 		return errors.New("--site-failover is for Patroni only. " +
 			"MariaDB and Redis pairs rely on a watchdog to fail over after a site failure. " +

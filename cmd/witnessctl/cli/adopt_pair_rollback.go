@@ -48,7 +48,7 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 // because a wrapped API error would replace the exit code.
 func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	if errors.Is(cause, errFailedOver) {
-		return fmt.Errorf("cannot undo the adoption of %s: %s.\n"+
+		return fmt.Errorf("cannot undo the adoption of %s, because %s.\n"+
 			"The adoption is incomplete, so the pair may be left without automatic failover.\n"+
 			"To see the current primary and any remaining problems, run `witnessctl cluster show %[1]s`",
 			p.report.Cluster, strings.TrimSuffix(cause.Error(), "."))
@@ -119,7 +119,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 			return h.isPrepared && h.report.Name == m.Name
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
-			return fmt.Errorf("cannot roll back the adoption of %s, because the cluster is in use on %s. Nothing was "+
+			return fmt.Errorf("cannot roll back the adoption of %s, because the cluster is in use. "+
+				"Its member %s is connected to the witnesses. Nothing was "+
 				"changed. Use --rollback only to undo an unfinished adoption",
 				name, m.Name)
 		}

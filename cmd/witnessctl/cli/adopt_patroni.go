@@ -188,8 +188,8 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	writeLinesf(w, "Failover after the loss of the primary's site will be %s.\n\n",
 		siteFailoverOutcomes[o.SiteFailover])
 	if o.SiteFailover == adopt.FailoverManual || o.SiteFailover == adopt.FailoverLeaseExpiry {
-		fmt.Fprintf(w, "If you only changed --site-failover of an adopted cluster, delete %s and stop here.\n\n",
-			o.Script)
+		fmt.Fprintf(w, "If you adopted this cluster earlier and have only changed --site-failover, the hosts need\n"+
+			"no change. In that case, delete %s and skip the steps below.\n\n", o.Script)
 	}
 	fmt.Fprintln(w, "Programs that read the cluster's old DCS will stop working once Patroni uses the witnesses.")
 	fmt.Fprintf(w, "Before you run %s:\n", o.Script)
@@ -198,7 +198,7 @@ func (o *patroniAdoptionReport) writeNextSteps(w io.Writer, hosts []host.Host) {
 	fmt.Fprintln(w, "  The exception is vip-manager, which the script reconfigures.")
 	fmt.Fprintln(w)
 	fmt.Fprintln(w,
-		"1. For a new cluster, skip this step. If Patroni is running, check each host and pause the cluster:")
+		"1. If Patroni is already running, check each host and pause the cluster. Otherwise, go to step 2:")
 	fmt.Fprintf(w, "     ssh root@HOST python3 - --check < %s\n", o.Script)
 	fmt.Fprintln(w, "     ssh root@HOST patronictl -c /etc/patroni/config.yml pause --wait")
 	fmt.Fprintln(w,
@@ -246,7 +246,7 @@ func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, mem
 					"this account, run `witnessctl access enable %[1]s --reason TEXT`",
 					principal, member)
 			}
-			return fmt.Errorf("the account %s already exists, but cannot act as member %s of cluster "+
+			return fmt.Errorf("the account %s already exists, but lacks the role for member %s of cluster "+
 				"%s. If that member should use this account, run `witnessctl access grant %[1]s cluster:%[3]s "+
 				"--member %[2]s --reason TEXT`",
 				principal, member, cluster)

@@ -66,13 +66,13 @@ func (a *app) promptSites(found *adopt.Cluster, witnesses []adminapi.WitnessInfo
 	}
 	offer := ""
 	if len(known) > 0 {
-		offer = "; sites of the witnesses: " + strings.Join(known, ", ")
+		offer = " [the witnesses are at " + strings.Join(known, ", ") + "]"
 	}
 	for _, h := range found.Config.Hosts {
 		if h.Site != "" {
 			continue
 		}
-		answer, err := a.promptLine(fmt.Sprintf("Site of %s (%s%s): ", h.Name, strings.Join(h.Addresses, ", "), offer),
+		answer, err := a.promptLine(fmt.Sprintf("Site of %s (%s)%s: ", h.Name, strings.Join(h.Addresses, ", "), offer),
 			false)
 		if err != nil {
 			return err

@@ -22,7 +22,7 @@ func TestBMCFromFlagOrPrompt(t *testing.T) {
 	}{
 		{"ipmi://fence@10.0.1.121", "secret\n", ""},
 		{"", "ipmi://fence@10.0.1.121\nsecret\n", ""},
-		{"", "", "pg1 has no fence device"},
+		{"", "", "no fence device was given for host pg1"},
 		{"ipmi://fence@10.0.1.121", "", "cannot read your answer"},
 		{"ipmi://10.0.1.121", "secret\n", "is invalid. Use https://USER@ADDRESS"},
 		{"ipmi://fence:secret@10.0.1.121", "", "must not contain a password"},

@@ -57,7 +57,7 @@ func (a *app) alertCommand() command {
 				args:     cobra.MaximumNArgs(1),
 				complete: a.receiverNames,
 				run:      a.testReceivers,
-				short:    "Send a test notification from each witness to one or all receivers",
+				short:    "Send a test notification from each witness to one or all alert receivers",
 				long: `Each witness sends a real notification that is marked TEST, at the lowest severity
 that the receiver accepts. This can page the on-call operator. The test is not
 recorded as an alert. If a witness cannot deliver the notification, the command prints
@@ -190,7 +190,7 @@ func writeAlertHistory(w io.Writer, al *api.Alert) {
 		if d.LastDeliveredAt.After(d.FirstDeliveredAt) {
 			lines = append(lines, line{
 				d.LastDeliveredAt,
-				fmt.Sprintf("receiver %s accepted notification number %d from witness %s",
+				fmt.Sprintf("%s was notified again (notification %d for this alert, sent by witness %s)",
 					d.Receiver, d.LastDelivered, d.Via),
 			})
 		}

@@ -74,8 +74,9 @@ func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 		t.write(w)
 	}
 	if body.Omitted > 0 {
-		writeLinesf(w, "%d more measurements are not shown. "+
-			"Give the name of a cluster, check, host or witness to narrow the list.\n", body.Omitted)
+		writeLinesf(w, "This list omits %s. "+
+			"Give the name of a cluster, check, host or witness to narrow the list.\n",
+			formatCount(body.Omitted, "measurement"))
 	}
 	for _, analysis := range body.TTLAnalyses {
 		writeTTLAnalysis(w, analysis)

@@ -27,7 +27,7 @@ func (a *app) checkCommand() command {
 				args:     cobra.MaximumNArgs(1),
 				complete: names,
 				run:      a.listChecks,
-				short:    "List the checks with the latest result from each witness",
+				short:    "List the health checks with the latest result from each witness",
 				example:  "  witnessctl check list\n  witnessctl check list shop-write",
 			},
 			a.baselineCommand(),

@@ -57,6 +57,7 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 	if err := a.print(tests, func(w io.Writer) { t.write(w) }); err != nil || len(failed) == 0 {
 		return err
 	}
-	return fmt.Errorf("at least one witness cannot deliver notifications to receiver %s. "+
-		"Check the receiver's settings and the network path", strings.Join(slices.Compact(failed), ", "))
+	return fmt.Errorf("at least one witness could not deliver the test notification. "+
+		"Check the settings of these receivers and the network path to them: %s",
+		strings.Join(slices.Compact(failed), ", "))
 }

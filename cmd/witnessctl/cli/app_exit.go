@@ -119,7 +119,7 @@ func summarizeAPIError(e *api.Error) string {
 	case e.Rule != "":
 		return fmt.Sprintf("refused by rule %s: %v", e.Rule, e)
 	case e.Code == api.CodeUnconfirmed:
-		return "the power action is unconfirmed, so the host may be on or off. Details: " + e.Error()
+		return "the power action failed or is unconfirmed. The host may be on or off. Details: " + e.Error()
 	case e.Code == api.CodeInvalid && strings.HasSuffix(e.Message, "unknown query parameter"):
 		return "the witness does not support an option of this command. Check that witnessctl and the witness have " +
 			"the same version. Details: " + e.Error()
@@ -150,8 +150,7 @@ func (a *app) printAPIError(err error, e *api.Error) {
 		fmt.Fprintf(a.err,
 			"  Despite this error, the witnesses may have accepted the request. "+
 				"It could still start at any time before %s.\n"+
-				"  The request's idempotency key prevents it from running twice. "+
-				"To retry, repeat the command with --key %s\n",
+				"  To retry without the risk that the request runs twice, repeat the command with --key %s\n",
 			formatTime(e.Deadline), escape.Line(e.Key))
 	}
 	if e.Explain != "" && !strings.Contains(e.Message, "`"+e.Explain+"`") {

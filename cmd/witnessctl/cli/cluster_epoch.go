@@ -37,8 +37,8 @@ func (f *epochFlags) addVerificationFlags(c *cobra.Command) {
 	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json",
 		"`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&f.stateFile, "state-file", "/var/lib/quorate/epochs.json",
-		"file in which this command remembers each cluster's latest promotion. "+
-			"The command uses the file to reject former primaries")
+		"file that stores the highest epoch (promotion number) seen for each cluster. Tokens with a lower epoch are "+
+			"rejected")
 }
 
 // tokenPath returns the path of the token file for a cluster.
@@ -81,7 +81,7 @@ func (a *app) epochCommand() command {
 				use:   "get CLUSTER",
 				args:  cobra.ExactArgs(1),
 				flags: a.getEpoch,
-				short: "Fetch a signed token as proof that this member is the primary",
+				short: "Fetch a signed token as proof that this machine is the primary",
 				long: `Asks a witness for a signed token, which states that the cluster member on this machine
 (--member) is the current primary. The command verifies the token and writes it to a file.
 A primary gets no token if its lease has expired or its host is being fenced. The token

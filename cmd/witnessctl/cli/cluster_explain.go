@@ -100,9 +100,9 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 		}
 		note := ""
 		if len(changed) < len(p.Findings) {
-			note = ". Results that are unchanged from an earlier phase are omitted"
+			note = "Results that are unchanged from an earlier phase are omitted.\n"
 		}
-		writeLinesf(w, "These safety rules were checked in the %q phase. The rule %q determined the outcome%s:\n",
+		fmt.Fprintf(w, "Safety rules checked in the %q phase (the outcome was determined by %s):\n%s",
 			p.Name, p.Rule, note)
 		writeFindings(w, changed, p.Rule)
 		for _, f := range changed {

@@ -45,9 +45,10 @@ The safety rule fence.primary normally forbids powering off a running primary. T
 overrides that rule, and records the override in the audit log. If no fence device confirms
 the power-off, verify yourself that the host is off, and then run "witnessctl fence confirm-off".
 
-If the fence device has never been tested with a real power-off, the failover may also
-wait for the primary's lease to expire. If the lease keeps being renewed, the primary is still
-running, and the command fails. The command also fails if the failover is blocked.
+A fence device that has never been tested might power off the wrong machine. With such a device,
+the failover may therefore also wait for the primary's lease to expire. If the lease keeps being
+renewed, the primary is still running, and the command fails.
+The command also fails if the failover is blocked.
 
 To choose the new primary, or to fail over a corosync cluster, use
 "witnessctl plan run CLUSTER --failover --to TARGET".
@@ -242,9 +243,9 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			"`fencing: %s`, so Quorate cannot power off the primary's host",
 			c.Name, c.Policy.Fencing)
 	case !canFence && slices.ContainsFunc(paths, func(p api.FencePathView) bool { return p.Status == "storage" }):
-		return switchover, failoverRefusal("cannot fail over %s with this command, because no device can power off "+
-			"%s. Quorate can only block the host's access to Ceph (storage fencing), and does so automatically if "+
-			"the primary loses its lease", c.Name, c.PrimaryHost)
+		return switchover, failoverRefusal("cannot fail over %s with this command. No device can power off the "+
+			"primary's host %s. Quorate can only block the host's access to Ceph (storage fencing), and does so "+
+			"automatically if the primary loses its lease", c.Name, c.PrimaryHost)
 	case !canFence:
 		check := api.Remedy{
 			Text:    "to see the fence devices and their errors:",
@@ -260,7 +261,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 				c.Name, c.PrimaryHost, forecastReason(view.Forecast.Summary))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. The cluster "+
-			"has the status `suspect`. Reason: %s. Pass --force to power off %s anyway",
+			"has the status `suspect` for a different reason: %s. Pass --force to power off the primary's host %s "+
+			"anyway",
 			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
@@ -357,8 +359,8 @@ func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration)
 	f.writeProgress(func(w io.Writer) {
 		writeMessage(w, "",
 			fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Message))
-		fmt.Fprintf(w, "If %s is off, the lease of %s will expire (TTL %s).\nThe witnesses then retry the failover "+
-			"automatically.\n"+
+		fmt.Fprintf(w, "If %s is off, the lease of its primary %s will expire (TTL %s).\n"+
+			"The witnesses then retry the failover automatically.\n"+
 			"If %[2]s is still running and renews its lease, it remains the primary.\n",
 			request.Host, f.report.PreviousPrimary, textutil.FormatAge(ttl))
 	})

@@ -148,8 +148,8 @@ func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	impact := fmt.Sprintf("this test powers off %s, one host at a time. It interrupts writes to cluster %s",
 		strings.Join(report.pendingHosts(), ", "), report.Cluster)
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("confirmation is required. Warning: %s. "+
-			"There is no terminal to ask for confirmation, so add --yes", impact)
+		return fmt.Errorf("the test needs confirmation, but there is no terminal for the prompt. Warning: %s. "+
+			"To confirm, add --yes", impact)
 	}
 	answer, err := a.promptLine("Warning: "+impact+".\nType the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != report.Cluster {
@@ -341,7 +341,7 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ap
 			staleUntil = time.Time{}
 		}
 		if !isBack || time.Now().Before(staleUntil) {
-			return obstacle(h.Host + " was power-cycled, and can take several minutes to boot"), nil
+			return obstacle("its host " + h.Host + " was power-cycled, and can take several minutes to boot"), nil
 		}
 		return noObstacle, nil
 	})
@@ -441,8 +441,8 @@ func (t *fencingTest) awaitWithGrace(
 			t.app.printProgress("Waiting for %s.", goal)
 		}
 		if time.Since(start) > t.timeout || !retry.Sleep(ctx, min(time.Second, t.timeout)) {
-			return fmt.Errorf("the fencing test stopped while waiting for %s. Last state: %s. Run the command again "+
-				"to resume",
+			return fmt.Errorf("the fencing test is incomplete. It stopped while waiting for %s. Last state: %s. "+
+				"Run the command again to resume",
 				goal, current)
 		}
 	}

@@ -21,7 +21,7 @@ func TestFencingTestNeedsConfirmation(t *testing.T) {
 		MatchString(out) {
 		t.Errorf("the primary's host db1 must come last:\n%s", out)
 	}
-	if out := fx.runCommand("cluster test-fencing demo"); !strings.Contains(out, "so add --yes\n[exit 1]") {
+	if out := fx.runCommand("cluster test-fencing demo"); !strings.Contains(out, "To confirm, add --yes\n[exit 1]") {
 		t.Error(out)
 	}
 	if out := fx.runCommand("cluster test-fencing demo --yes --override fence.primary"); !strings.Contains(out,

@@ -31,7 +31,8 @@ renew the lease (the primary's time-limited right to accept writes). If you
 restart the database server on the primary, the agent checks the server's data and then
 makes it writable again.
 
-The command returns when every running agent has confirmed the pause (maintenance mode).
+The command returns when every running agent has confirmed the pause. A paused cluster is
+in maintenance mode.
 
 ` + exitHelp,
 		example: "  witnessctl cluster pause shop --reason 'upgrade MariaDB'",
@@ -101,7 +102,7 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 		}
 		names := strings.Join(waiting, ", ")
 		if attempt == 0 {
-			a.printProgress("waiting for the agents of %s to confirm the change of maintenance mode", names)
+			a.printProgress("waiting for the agents to confirm the change of maintenance mode. Members: %s", names)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePollInterval) {
 			mode := "off"
@@ -109,7 +110,8 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 				mode = "on"
 			}
 			return fmt.Errorf("maintenance mode is now %s for cluster %s, but some agents have not confirmed this. "+
-				"Check that witness-agent is running on %s, and repeat the command", mode, change.Cluster, names)
+				"Check that witness-agent is running on the hosts of these members: %s. Then repeat the command",
+				mode, change.Cluster, names)
 		}
 	}
 }

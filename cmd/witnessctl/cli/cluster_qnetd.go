@@ -34,7 +34,7 @@ witnesses. The Decision line of each cluster shows which nodes get the quorum de
 // showQnetdStatus defines the flags of `qnetd status` and returns its action.
 func (a *app) showQnetdStatus(c *cobra.Command) action {
 	cluster := c.Flags().StringP("cluster", "c", "",
-		"show only this cluster, given by its name in Quorate or in corosync.conf")
+		"show only the given cluster. Use its name in Quorate or in corosync.conf")
 	verbose := c.Flags().BoolP("verbose", "v", false,
 		"show more details, such as which witness each node is connected to")
 	return func(ctx context.Context, _ []string) error {

@@ -46,7 +46,8 @@ func (ch *changeOptions) addFlags(c *cobra.Command) {
 		"confirm a disruptive change without a prompt. The value is the name of the affected cluster, DNS zone, DNS "+
 			"pool or external DNS record")
 	c.Flags().Uint64Var(&ch.baseVersion, "base-version", 0,
-		"apply only if the configuration is still at this version. Use the version that an earlier --dry-run printed")
+		"apply only if the configuration is still at the given version. Use the version that an earlier --dry-run "+
+			"printed")
 	c.Flags().BoolVar(&ch.dryRun, "dry-run", false, "show each change and its effect without applying it")
 }
 

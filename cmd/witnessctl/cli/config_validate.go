@@ -155,8 +155,11 @@ func (a *app) validateConfig(c *cobra.Command) action {
 			return err
 		}
 		return a.print(checked, func(w io.Writer) {
-			writeLinesf(w, "%s %s\n", strings.Join(mapSlice(files, displayFileName), ", "),
-				summarizeValidation(&checked, online))
+			subject := "The combined configuration"
+			if len(files) == 1 {
+				subject = displayFileName(files[0])
+			}
+			writeLinesf(w, "%s %s\n", subject, summarizeValidation(&checked, online))
 			if online {
 				writeLine(w, summarizeReceiverTests(checked.ReceiverTests))
 			}
@@ -171,8 +174,8 @@ func (a *app) validateConfig(c *cobra.Command) action {
 	}
 }
 
-// summarizeValidation returns the text that follows the names of the files in the result for a valid
-// configuration.
+// summarizeValidation returns the result for a valid configuration, without the subject of its first
+// sentence, such as the name of the file.
 func summarizeValidation(checked *adminapi.ConfigCheckResponse, online bool) string {
 	switch unchecked := checked.UncheckedDevices; {
 	case !online:

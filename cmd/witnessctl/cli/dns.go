@@ -188,7 +188,7 @@ func writeExternalRecords(w io.Writer, body *adminapi.ExternalRecordsBody) {
 // traceName defines the flags of `dns trace` and returns its action, which explains the current DNS
 // response for a name.
 func (a *app) traceName(c *cobra.Command) action {
-	client := c.Flags().String("client", "", "show the DNS response that a client with this IP address would get")
+	client := c.Flags().String("client", "", "show the DNS response that a client with the given IP address would get")
 	return func(ctx context.Context, args []string) error {
 		params := buildQuery("name", args[0], "type", optionalArg(args, 1), "client", *client)
 		return sendAndPrint(ctx, a, getCall("/v1/trace", params), writeTrace)

@@ -115,6 +115,7 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 		}
 	}
 	changeCount := formatCount(len(result.Changes), "change")
+	zoneLabel := strings.TrimSuffix(spec.Name, ".")
 	switch {
 	case len(result.Changes) == 0 || dry:
 		return a.print(result, func(w io.Writer) {
@@ -122,11 +123,11 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 		})
 	case !yes && (!isTableFormat || file == stdinName):
 		return errors.New("cannot ask for confirmation. Add --yes to apply the changes, or --dry-run to preview them")
-	case !yes && !a.confirmYesNo(fmt.Sprintf("Apply %s to zone %s?", changeCount, spec.Name)):
+	case !yes && !a.confirmYesNo(fmt.Sprintf("Apply %s to zone %s?", changeCount, zoneLabel)):
 		return errors.New("the import was not confirmed, and nothing was applied")
 	}
 	// Naming the zone confirms the removal of any of its DNS names.
-	params := buildQuery("by", by, "confirm", strings.TrimSuffix(spec.Name, "."))
+	params := buildQuery("by", by, "confirm", zoneLabel)
 	update := &witness.Config{Zones: []zone.ZoneSpec{*spec}}
 	if result.Version, err = a.patchConfig(ctx, update, version, params); err != nil {
 		return err

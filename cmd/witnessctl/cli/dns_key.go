@@ -54,7 +54,7 @@ func (a *app) dnsKeyCommand() command {
 				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
 				long: `Tell the witnesses that the parent zone has published the new DS record. Check the parent
 zone yourself first. You need this command only if the witnesses cannot query the parent
-zone. They normally query it automatically, at first every five minutes. The witnesses
+zone. Otherwise, the witnesses detect the new DS record automatically. The witnesses
 remove the old DNSSEC key after the old key's DS record has expired from resolver caches.`,
 				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},

@@ -44,8 +44,8 @@ func (a *app) testLocalMachine(
 	connections := resolverReport{
 		Resolver:  "local connections",
 		HonorsTTL: len(stayed) == 0,
-		Result: fmt.Sprintf("passed: no connection to a replica or former primary stayed open during the test. "+
-			"Checked: %v", endpoints),
+		Result: fmt.Sprintf("passed. No connection to a replica or former primary stayed open during the test. "+
+			"Checked addresses: %s", cmp.Or(strings.Join(mapSlice(endpoints, netip.AddrPort.String), ", "), "none")),
 		Stale: stayed,
 	}
 	if len(stayed) > 0 {

@@ -68,8 +68,8 @@ func (a *app) showPropagation(ctx context.Context, args []string) error {
 		// responded.
 		cause := cmp.Or(errors.Unwrap(err), err)
 		cause = cmp.Or(errors.Unwrap(cause), cause) // The next error would repeat the address.
-		writeLinesf(a.err, "warning: the results of the witness at %s are missing, because the query failed: %v\n",
-			failed[i], cause)
+		writeLinesf(a.err, "warning: the results are incomplete, because a witness could not be queried. "+
+			"The query to %s failed: %v\n", failed[i], cause)
 	}
 	changes := mergePropagations(bodies, args)
 	return a.print(changes, func(w io.Writer) { writePropagations(w, changes) })
@@ -165,7 +165,7 @@ func writePropagations(w io.Writer, changes []*propagationReport) {
 		resolverCount := formatCount(len(s.Resolvers), "resolver")
 		fmt.Fprintf(w, "%s  the records of %s changed (Raft log entry %d).\n  %s fetched the new records. %d of them "+
 			"took longer than the old TTL of %d s.\n",
-			formatTime(s.Time), s.Name, s.Index, resolverCount, late, s.TTL)
+			formatTime(s.Time), strings.TrimSuffix(s.Name, "."), s.Index, resolverCount, late, s.TTL)
 		for _, n := range s.Late {
 			fmt.Fprintf(w, "  in network %s, %d of %s fetched the new records late\n",
 				n.Network, n.Late, formatCount(n.Total, "resolver"))

@@ -207,8 +207,8 @@ func readAuditKeys(path string) ([]archive.Key, error) {
 	}
 	for _, k := range body.Keys {
 		if _, err := audit.ParsePublicKey(k.PublicKey); err != nil {
-			return nil, fmt.Errorf("the public key %s of witness %s in the file %s is invalid: "+
-				"%w", k.ID, k.Witness, path, err)
+			return nil, fmt.Errorf("%s contains an invalid public key. Key %s of witness %s cannot be read: %w",
+				path, k.ID, k.Witness, err)
 		}
 	}
 	return body.Keys, nil
@@ -220,7 +220,7 @@ func readAuditKeys(path string) ([]archive.Key, error) {
 func (a *app) verifyAudit(c *cobra.Command) action {
 	var keyFile, csvFile string
 	c.Flags().StringVar(&csvFile, "csv", "",
-		"also check that this CSV `FILE` belongs to the signed report and is unmodified")
+		"also check that the given CSV `FILE` belongs to the signed report and is unmodified")
 	c.Flags().StringVar(&keyFile, "keys", "",
 		"`FILE` with trusted public keys, as printed by 'witnessctl audit keys -o json'")
 	return func(_ context.Context, args []string) error {

@@ -70,8 +70,8 @@ this host is off.
 				long: `Power off a host, confirm that it is off, and power it on again. The reset function of the
 fence device is never used, because a reset cannot be verified. The command is refused in
 the same cases as "witnessctl fence off", for example if the host runs an active primary.
-Exit code 0 confirms only the power-off. Check the output to see whether the host was
-powered on again.
+Exit code 0 means only that the power-off was confirmed. Check the output to see whether
+the host was powered on again.
 
 ` + powerExitHelp,
 				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
@@ -99,7 +99,7 @@ split-brain.
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
 				flags:   a.approveRequest,
-				short:   "Approve another user's pending request",
+				short:   "Approve another user's pending fencing or switchover request",
 				long: `Approve a pending request, such as a power-off. You cannot approve your own request. Before
 the request starts, the witnesses check again that it is safe, for example that the host has
 not become the primary. A request is refused if it is not approved in time. The cluster's
@@ -113,7 +113,7 @@ approval_timeout setting defines the time limit (15 minutes by default).
 				args:    cobra.ExactArgs(1),
 				changes: reasonRequired,
 				run:     a.closeRequest("deny"),
-				short:   "Deny another user's pending request",
+				short:   "Deny another user's pending fencing or switchover request",
 				long: "Deny a request that is waiting for approval. " +
 					"To withdraw your own request, use \"fence cancel\".\n\n" + exitHelp,
 				example: "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'",
@@ -146,7 +146,8 @@ Outcomes of actions that did not succeed:
       No fence device executed the power command. For example, the devices were
       unreachable or the request was canceled. JSON and YAML show "refused".
   unconfirmed (not carried out)
-      No fence device executed the power command, and the host may be on or off.
+      No fence device executed the power command. The power state of the host was not
+      confirmed either, so the host may be on or off.
       JSON and YAML show "refused".`,
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
@@ -363,7 +364,7 @@ func writeFencingProblems(w io.Writer, b *adminapi.FencesBody) {
 		unusable.write(w, "! %s %s\n")
 		for _, t := range h.Trust {
 			if t.WrongReason != "" {
-				fmt.Fprintf(w, "! the fence device %s of %s may control another machine. Evidence: %s\n",
+				fmt.Fprintf(w, "! fence device %s may control a machine other than %s. Reason: %s\n",
 					t.Device, h.Name, t.WrongReason)
 			}
 		}

@@ -37,10 +37,10 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show whether each safety rule would allow the request, "+
 			"and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"send the request on behalf of this cluster node. The node must be either the primary or a corosync node "+
-				"that has the quorum device's vote")
+			"send the request on behalf of the given cluster node. The node must be either the primary or a corosync "+
+				"node that has the quorum device's vote")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
-			"cancel the request if it has not started within this time (default 30s)")
+			"cancel the request if it has not started within the given duration (default 30s)")
 		var yes bool
 		if op == api.OpOff {
 			c.Flags().BoolVar(&request.AllowStorage, "allow-storage", false,
@@ -330,9 +330,10 @@ func requestOutcomeError(body *adminapi.RequestStatusBody, timeout time.Duration
 		}
 		return &exitError{
 			code,
-			fmt.Errorf("the `%s` request for %s%s is still %s after %s. "+
+			fmt.Errorf("the %s request for %s%s is still %s after %s. "+
 				"This command stopped waiting, but the request was not canceled. "+
-				"Follow the request with `witnessctl events --follow`", r.Kind, r.Host, r.Cluster, r.Status, timeout),
+				"Follow the request with `witnessctl events --follow`",
+				message.ActionName(r.Kind), r.Host, r.Cluster, r.Status, timeout),
 		}
 	}
 	return &alreadyPrintedError{failure}

@@ -18,8 +18,8 @@ func (a *app) unblockCommand() command {
 		changes:  reasonRequired,
 		flags:    a.requestPowerAction(api.OpUnblock),
 		short:    "Remove a host from the Ceph blocklist (unfence its storage)",
-		long: `Restore the access of a host to Ceph after a storage fence. The witnesses never do this
-automatically, and "witnessctl fence on" does not do it either.
+		long: `Restore a host's access to Ceph after fencing has put the host on the Ceph blocklist. The
+witnesses never restore access automatically, and neither does "witnessctl fence on".
 
 Reboot the host first. Otherwise its old connections to Ceph can write again and corrupt
 data. Before you can unblock the host, the former primary on it must report that it has
@@ -36,8 +36,8 @@ func (a *app) confirmStorageRequest(op, hostName string) error {
 	impact := fmt.Sprintf("this command cuts the power of %s immediately. If the host cannot be powered off, the "+
 		"command blocks its access to Ceph instead", hostName)
 	if op == api.OpUnblock {
-		impact = fmt.Sprintf("if %s has not been rebooted, its old connections to Ceph can corrupt data once you "+
-			"unblock it", hostName)
+		impact = fmt.Sprintf("unblocking %s can corrupt data if the host has not been rebooted. Without a reboot, "+
+			"the host's old connections to Ceph can write again", hostName)
 	}
 	if !isTerminal(a.stdin) {
 		return fmt.Errorf("confirmation is required. Warning: %s. "+

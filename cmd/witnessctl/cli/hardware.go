@@ -108,7 +108,7 @@ func describeHardwareArea(area *api.HardwareArea) string {
 // defineLifecycleFlags defines the flags of `hardware lifecycle`, and returns its action.
 func (a *app) defineLifecycleFlags(c *cobra.Command) action {
 	within := c.Flags().String("within", "",
-		"list only contracts that have ended or end within this time, such as 180d")
+		"list only contracts that have ended, or will end within the given duration, such as 180d")
 	return func(ctx context.Context, _ []string) error {
 		query := url.Values{}
 		if *within != "" {
@@ -150,7 +150,7 @@ func writeContracts(w io.Writer, body *api.ContractsBody) {
 		fmt.Fprintln(w, "\nNo contract is due for renewal.")
 		return
 	}
-	fmt.Fprintf(w, "\n%s %s due.", formatCount(due.Count, "contract"), textutil.IsOrAre(due.Count))
+	fmt.Fprintf(w, "\n%s %s due for renewal.", formatCount(due.Count, "contract"), textutil.IsOrAre(due.Count))
 	if len(due.Costs) > 0 {
 		fmt.Fprintf(w, " The known renewal costs total %s.",
 			strings.Join(mapSlice(due.Costs, formatContractCost), " and "))

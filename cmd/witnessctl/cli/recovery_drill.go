@@ -128,9 +128,9 @@ func (a *app) runDrill(c *cobra.Command) action {
 			return err
 		}
 		if verdict, why := body.Execution.Verdict, body.Execution.VerdictReason; verdict == drill.NotMeasured {
-			return fmt.Errorf("the drill was completed, but %s", why)
+			return fmt.Errorf("the drill was completed, but does not count as passed. Reason: %s", why)
 		} else if verdict != drill.Passed {
-			return fmt.Errorf("the drill did not pass (%s): %s", verdict, why)
+			return fmt.Errorf("the drill did not pass (result: %s). Reason: %s", verdict, why)
 		}
 		if a.format == formatTable {
 			fmt.Fprintf(a.out, "The drill passed. Save the report with `witnessctl report %d > report.html`.\n",

@@ -50,8 +50,8 @@ func (a *app) executionCommand() command {
 				short:   "Approve a waiting step of a running recovery plan or drill",
 				long: "Approve a waiting step, so that the execution can continue.\n" + executionHelp +
 					"\n\nThe user who started the execution cannot approve its steps.\n\n" +
-					"By default, the command then follows the execution. The exit code therefore also covers\n" +
-					"later steps, which may need another approval or power off a host.\n\n" +
+					"By default, the command then waits for the remaining steps. Its exit code can report that\n" +
+					"a later step needs approval, or that a later power-off is unconfirmed.\n\n" +
 					powerExitHelp,
 				example: "  witnessctl execution approve 412 --reason 'checked the application' --ticket CHG-4711",
 			},
@@ -86,7 +86,8 @@ if one of its clusters fails over during the pause.`,
 				flags:   a.resumeExecution,
 				short:   "Resume a paused recovery plan or drill",
 				long: "Continues a paused recovery plan or drill with its remaining steps.\n" +
-					"Exit code 5 applies only if a step powers off a host.\n\n" + powerExitHelp,
+					"Exit code 5 (unconfirmed power-off) is possible only if a step powers off a host.\n\n" +
+					powerExitHelp,
 				example: "  witnessctl execution resume 412 --reason 'dashboards look normal'",
 			},
 			{
@@ -119,8 +120,8 @@ no quorum.`,
 // listExecutions defines the flags of `execution list` and returns its action. An execution is one
 // run of a recovery plan.
 func (a *app) listExecutions(c *cobra.Command) action {
-	plan := c.Flags().String("plan", "", "list only the runs of this recovery plan")
-	clusterName := c.Flags().String("cluster", "", "list only the runs that include this cluster")
+	plan := c.Flags().String("plan", "", "list only the runs of the given recovery plan")
+	clusterName := c.Flags().String("cluster", "", "list only the runs that include the given cluster")
 	limit := c.Flags().Int("limit", 20, "maximum number of runs to list")
 	return func(ctx context.Context, _ []string) error {
 		params := buildQuery("plan", *plan, "cluster", *clusterName, "limit", fmt.Sprint(*limit))
@@ -279,7 +280,8 @@ func (a *app) respondToApprovalStep(verb string) func(*cobra.Command) action {
 func (a *app) abortExecution(c *cobra.Command) action {
 	o := &requestOptions{}
 	rollback := c.Flags().Bool("rollback", false,
-		"move the clusters back to their original primaries. Also power on the hosts that this run has powered off")
+		"move the clusters back to their original primaries. Also power on the hosts that the plan or drill has "+
+			"powered off")
 	o.addWaitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		request := postCall(apiPath("executions", args[0], "abort"), api.AbortRequest{

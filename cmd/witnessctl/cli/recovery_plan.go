@@ -362,9 +362,10 @@ func writeExecutionForecast(w io.Writer, body *api.ExecutionBody) {
 func writeClusterImpact(w io.Writer, e *api.Execution, f api.PlanForecast) {
 	target := e.Target(f.Cluster)
 	move := ""
-	if target.To != "" {
-		move = fmt.Sprintf(": the primary role moves from %s to %s",
-			cmp.Or(target.From, "its current primary"), target.To)
+	if target.To != "" && target.From != "" {
+		move = fmt.Sprintf(": the primary role moves from %s to %s", target.From, target.To)
+	} else if target.To != "" {
+		move = ": the primary role moves to " + target.To
 	}
 	rto := ""
 	if target.RTO != 0 {

@@ -37,7 +37,7 @@ At least two witnesses sign each report. To check the signatures offline, run
 				args:    cobra.ExactArgs(3),
 				changes: reasonOptional,
 				flags:   a.addNote,
-				short:   "Add a note to a report",
+				short:   "Add a note to the report of a drill or recovery plan",
 				long: `Adds a note to the report of a drill or recovery plan run, and records the note's author
 and time. KIND is "scenario", "assumption", "third-party", "observation", "action" or
 "done". A note of kind "action" is a follow-up task, to which you assign an owner

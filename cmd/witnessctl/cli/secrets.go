@@ -49,7 +49,7 @@ func writeSecrets(w io.Writer, body *api.SecretsBody) {
 	writeReadOnlyNote(w, &body.Meta)
 	if body.Version == 0 {
 		fmt.Fprintln(w, "the key that encrypts the stored secrets (data key) has not been created yet")
-		fmt.Fprintf(w, "%s stored unencrypted until the witnesses create that key\n",
+		fmt.Fprintf(w, "%s will stay unencrypted until the witnesses create that key\n",
 			formatCount(body.Unencrypted, "secret"))
 		return
 	}

@@ -28,7 +28,7 @@ func (a *app) serviceCommand() command {
 			{
 				use:   "list",
 				run:   showPath(a, "/v1/services", writeServices),
-				short: "List the services with their status",
+				short: "List the business services with their status",
 				long: `Lists the business services that you may view. The status of a service is the worst
 status of its dependencies. A third-party dependency that has no health check has the status
 "unknown".`,

@@ -43,7 +43,7 @@ To see which risks a change would add or remove, run "witnessctl apply --dry-run
 // showRisks defines the flags of `witnessctl risk` and returns its action.
 func (a *app) showRisks(c *cobra.Command) action {
 	var name string
-	c.Flags().StringVar(&name, "service", "", "show only the risks to this service")
+	c.Flags().StringVar(&name, "service", "", "show only the risks to the given service")
 	return func(ctx context.Context, _ []string) error {
 		request := getCall("/v1/risks", buildQuery("service", name, "refresh", "true"))
 		request.wait = riskAnalysisTime
@@ -61,7 +61,7 @@ func writeRisks(w io.Writer, body *adminapi.RisksBody) {
 	}
 	fmt.Fprintf(w, "Found %s in %s.", formatCount(len(body.Risks), "risk"), formatCount(body.Services, "service"))
 	if len(body.Unknown) > 0 {
-		fmt.Fprintf(w, " %s could not be assessed.", formatCount(len(body.Unknown), "item"))
+		fmt.Fprintf(w, " %s could not be assessed.", formatCount(len(body.Unknown), "other possible risk"))
 	}
 	fmt.Fprintln(w)
 	for i := range body.Risks {
@@ -125,8 +125,8 @@ func writeRiskChange(w io.Writer, change *risk.Change) {
 	if change == nil {
 		return
 	}
-	fmt.Fprintf(w, "risks: %d added, %d removed, %d newly unknown (cannot be assessed)\n",
-		len(change.Added), len(change.Removed), len(change.Unknown))
+	fmt.Fprintf(w, "risks: %d added, %d removed, %s that cannot be assessed\n",
+		len(change.Added), len(change.Removed), formatCount(len(change.Unknown), "new possible risk"))
 	for _, item := range change.Added {
 		fmt.Fprintf(w, "  + %s\n    %s\n", escape.Line(item.Text), escape.Line(item.Remedy))
 	}
@@ -155,7 +155,7 @@ func writeRiskHistory(w io.Writer, body *adminapi.RiskHistoryBody) {
 	}
 	t.write(w)
 	if !body.Complete {
-		writeLine(w, "Some risks may be missing from this list. For example, the risk history has reached its size "+
-			"limit, or the witnesses were restored from a backup.")
+		writeLine(w, "Some risks may be missing from this list. This can happen if the risk history has reached its "+
+			"size limit, or if the witnesses were restored from a backup.")
 	}
 }

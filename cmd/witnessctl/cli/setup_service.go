@@ -44,7 +44,8 @@ func installService() error {
 	script := exec.Command("sh", "-s", "configure")
 	script.Stdin = strings.NewReader(files.CreateUserScript)
 	if out, err := script.CombinedOutput(); err != nil {
-		return fmt.Errorf("cannot create the system user quorate for the witness: %w: %s", err, bytes.TrimSpace(out))
+		return fmt.Errorf("cannot create the system user \"quorate\" for the witness. The setup script failed (%w): %s",
+			err, bytes.TrimSpace(out))
 	}
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 func (a *app) statusCommand() command {
@@ -161,8 +162,8 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 		running += s.StatusCounts[string(status)]
 	}
 	if running > len(s.Forecasts) {
-		fmt.Fprintf(w, "%d more clusters are not shown. Run `witnessctl cluster list` to see all of them\n",
-			running-len(s.Forecasts))
+		fmt.Fprintf(w, "The forecast omits %s. Run `witnessctl cluster list` to see all clusters\n",
+			formatCount(running-len(s.Forecasts), "cluster"))
 	}
 	fmt.Fprintf(w, "clusters: %s\n", formatStatusCounts(s.StatusCounts))
 	writeRoutingSummary(w, s.Routing)
@@ -200,7 +201,7 @@ func writeStatusSummary(w io.Writer, s *adminapi.StatusBody) {
 		}
 	}
 	for _, p := range s.PendingActions {
-		fmt.Fprintf(w, "… %s of %s is in progress (action ID %s)\n", p.Kind, p.Host, p.ID)
+		fmt.Fprintf(w, "… %s of %s is in progress (action ID %s)\n", message.ActionName(p.Kind), p.Host, p.ID)
 	}
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -48,16 +49,31 @@ func failureLabel(s *forecast.Scenario) string {
 	return s.ID
 }
 
+// evidenceLabels has a short label for each kind of evidence. The web UI uses the same labels.
+var evidenceLabels = map[host.Evidence]string{
+	host.EvidenceClean:           "stepped down",
+	host.EvidenceObservedOff:     "powered off",
+	host.EvidenceFeedsOff:        "power feeds off",
+	host.EvidenceStorage:         "fenced from its storage",
+	host.EvidenceSelfFenced:      "watchdog timeout",
+	host.EvidenceSyncReplication: "synchronous replication",
+	host.EvidenceOperator:        "confirmed off by an operator",
+	host.EvidenceAssumed:         "lease expiry",
+	host.EvidenceUnfenced:        "no fencing",
+	host.EvidenceWithdrawn:       "quorum vote withdrawn",
+}
+
 // evidenceLabel names the evidence that would show in a scenario that the old primary has stopped.
 // It marks evidence that is assumed or that comes from an untested fence device.
 func evidenceLabel(s *forecast.Scenario) string {
+	label := cmp.Or(evidenceLabels[s.Evidence], string(s.Evidence))
 	switch {
-	case s.Assumption && s.Evidence != host.EvidenceAssumed:
-		return string(s.Evidence) + " (assumed)"
+	case s.Assumption:
+		return label + " (assumed)"
 	case s.Untested:
-		return string(s.Evidence) + " (untested device)"
+		return label + " (untested device)"
 	}
-	return orDash(string(s.Evidence))
+	return orDash(label)
 }
 
 // timeLabel returns the expected duration of the failover in a scenario.

@@ -28,9 +28,9 @@ sites, witnesses, hosts, power, networks and dependencies.`,
 // single points of failure and can write a diagram as SVG.
 func (a *app) showTopology(c *cobra.Command) action {
 	name := c.Flags().String("cluster", "",
-		"show only this cluster, its dependencies, and the clusters that depend on it")
-	site := c.Flags().String("site", "", "show only clusters with a member at this site")
-	file := c.Flags().String("svg", "", "write the diagram to this SVG file")
+		"show only the given cluster, its dependencies, and the clusters that depend on it")
+	site := c.Flags().String("site", "", "show only clusters with a member at the given site")
+	file := c.Flags().String("svg", "", "SVG file to write the diagram to")
 	return func(ctx context.Context, _ []string) error {
 		var body adminapi.TopologyBody
 		if err := a.get(ctx, "/v1/topology", buildQuery("cluster", *name, "site", *site), &body); err != nil {
@@ -52,8 +52,8 @@ func (a *app) showTopology(c *cobra.Command) action {
 			}
 			if more := body.SinglePointsTotal - len(body.SinglePoints); more > 0 {
 				fmt.Fprintf(w,
-					"%d more single points of failure are not shown. Use --cluster or --site to narrow the list\n",
-					more)
+					"This list omits %d of the %d single points of failure. Use --cluster or --site to narrow it\n",
+					more, body.SinglePointsTotal)
 			}
 			writeScenarios(w, body.Forecasts)
 			writeReadOnlyNote(w, &body.Meta)

@@ -27,12 +27,12 @@ func (a *app) watchStatus(c *cobra.Command) action {
 	var limit int
 	w := &statusWatcher{app: a}
 	c.Flags().DurationVar(&w.interval, "interval", time.Second,
-		"with --watch: refresh at this interval, even if nothing has changed")
+		"with --watch: refresh at the given interval, even if nothing has changed")
 	c.Flags().BoolVar(&once, "once", false, "with --watch: print one snapshot of the live overview instead of "+
 		"refreshing it")
-	c.Flags().StringVar(&name, "name", "", "with --watch: show only clusters whose name contains this text")
+	c.Flags().StringVar(&name, "name", "", "with --watch: show only clusters whose name contains the given text")
 	c.Flags().StringVar(&statuses, "status", "",
-		"with --watch: show only clusters with these health statuses, such as down,failover")
+		"with --watch: show only clusters with the given health statuses, such as down,failover")
 	c.Flags().IntVar(&limit, "limit", 50, "with --watch: maximum number of clusters to show")
 	return func(ctx context.Context, _ []string) error {
 		if w.interval < 100*time.Millisecond {

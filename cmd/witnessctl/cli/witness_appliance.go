@@ -134,7 +134,7 @@ func (a *app) changeAppliance(c *cobra.Command) action {
 	request := api.SettingsRequest{Settings: map[string]string{}}
 	var limit time.Duration
 	c.Flags().DurationVar(&limit, "timeout", 3*time.Minute,
-		"roll the change back if the witness is not confirmed healthy within this time")
+		"roll the change back if the witness is not confirmed healthy within the given duration")
 	c.Flags().BoolVar(&request.Force, "force", false,
 		"proceed even if another witness is down, at the risk of losing the quorum temporarily")
 	c.Flags().BoolVar(&request.DryRun, "dry-run", false,

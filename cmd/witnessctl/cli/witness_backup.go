@@ -138,8 +138,7 @@ func writeBackups(w io.Writer, body *api.BackupBody) {
 	if !body.Last.IsZero() {
 		last = "The latest backup contains all changes up to " + formatTime(body.Last) + "."
 	}
-	fmt.Fprintf(w, "%s keeps its backups in %[3]s (number of backups: %[2]d). %[4]s\n",
-		body.Node, body.Copies, body.Dir, last)
+	fmt.Fprintf(w, "Witness %s has %s in %s. %s\n", body.Node, formatCount(body.Copies, "backup"), body.Dir, last)
 	if body.Overdue {
 		fmt.Fprintln(w,
 			"! A backup is overdue, because none has succeeded within the time set in `backup.alert_after`.")
@@ -161,7 +160,7 @@ func (a *app) showBackup(_ context.Context, args []string) error {
 func (a *app) printBackup(b *backup.Backup, file string) error {
 	return a.print(b.Manifest, func(w io.Writer) {
 		taken := formatTime(time.UnixMilli(b.Wall))
-		fmt.Fprintf(w, "%s: %s, as of %s, created by %s (%s)\n",
+		fmt.Fprintf(w, "%s (%s)\ncontains all changes up to %s\ncreated by witness %s (version %s)\n",
 			file, formatBytes(int64(b.Size)), taken, b.Witness, b.Version)
 		fmt.Fprintf(w, "witness cluster %s (ID %s), Raft log index %d\n", b.Cluster, b.ClusterID, b.Index)
 		fmt.Fprintf(w, "incarnation %d (a counter that increases each time the witnesses are restored or recovered)\n",
@@ -173,7 +172,7 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 		if b.Signature != nil {
 			signed = "signed with key " + b.Signature.KeyID + " (check the signature with `witnessctl backup verify`)"
 		}
-		fmt.Fprintf(w, "%s\nencrypted for %s\n", signed, strings.Join(b.Recipients, ", "))
+		fmt.Fprintf(w, "%s\nencrypted with these public keys: %s\n", signed, strings.Join(b.Recipients, ", "))
 	})
 }
 
@@ -197,7 +196,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 	c.Flags().StringVar(&keys, "keys", "",
 		"`FILE` with the public keys of the witnesses, from 'witnessctl audit keys -o json'")
 	c.Flags().StringVar(&extract, "extract", "",
-		"extract the files in the backup, such as DNSSEC key files, into this directory")
+		"extract the files in the backup, such as DNSSEC key files, into the given directory")
 	_ = c.MarkFlagRequired("key")
 	return func(_ context.Context, args []string) error {
 		b, content, err := backup.DecryptFile(args[0], key, keys)

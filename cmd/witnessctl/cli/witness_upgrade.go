@@ -293,8 +293,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("the upgrade order changed during the upload, for example after a leader election. %s "+
-			"must now be upgraded before %s", current.Name, target.Name)
+		return nil, fmt.Errorf("%s must now be upgraded before %s. The upgrade order changed during the upload, for "+
+			"example because another witness became the Raft leader, which is upgraded last", current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},
 		nil); {

@@ -21,8 +21,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	ready := fencing.Readiness{Reading: d.readingOf(instance), Placement: placementOf(instance)}
 	if stateOf(instance) == types.InstanceStateNameTerminated {
-		ready.AddWarning("%s is terminated. Fencing will fail when EC2 stops listing the instance. "+
-			"Set `instance_id` to the ID of the replacement instance, or remove the host from the "+
+		ready.AddWarning("%s is terminated. EC2 lists a terminated instance only for a while, and fencing will fail "+
+			"after that. Set `instance_id` to the ID of the replacement instance, or remove the host from the "+
 			"configuration", d.config.InstanceID)
 		return ready, nil
 	}
@@ -131,8 +131,9 @@ func (d *Device) checkSpotRequest(ctx context.Context, instance *types.Instance)
 	if instance.InstanceLifecycle != types.InstanceLifecycleTypeSpot {
 		return nil
 	}
-	unstoppable := newPermanentError("%s cannot be fenced, because EC2 cannot stop this Spot Instance. "+
-		"A stop requires a persistent Spot request outside of a fleet or launch group. Use an On-Demand Instance",
+	unstoppable := newPermanentError("%s cannot be fenced, because EC2 cannot stop this Spot Instance. EC2 can stop "+
+		"a Spot Instance only if its Spot request is persistent and is not part of a fleet or launch group. Use an "+
+		"On-Demand Instance",
 		d.config.InstanceID)
 	isInFleet := tagOf(instance, "aws:ec2:fleet-id") != "" || tagOf(instance, "aws:ec2spot:fleet-request-id") != ""
 	if isInFleet || instance.SpotInstanceRequestId == nil {

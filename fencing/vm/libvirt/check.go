@@ -171,21 +171,21 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 				"Run `virsh autostart --disable %s` on %s", name, h.Label)
 		}
 		if status.saved {
-			readiness.AddWarning("the VM has saved memory and could resume as an outdated primary. To discard the "+
-				"saved memory, run `virsh managedsave-remove %s` on %s",
+			readiness.AddWarning("the VM could resume as an outdated primary, because libvirt has saved its memory "+
+				"to disk. To discard the saved memory, run `virsh managedsave-remove %s` on %s",
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {
 			readiness.AddWarning("the VM is transient, so fencing would also remove it from its hypervisor. Quorate "+
-				"could then not restart the VM there. If fencing is interrupted, Quorate may also be unable to "+
+				"would be unable to restart the VM there. If fencing is interrupted, Quorate may also be unable to "+
 				"confirm that the VM is off. Make %s persistent on %s with `virsh define`, and use `--persistent` "+
 				"whenever you migrate it",
 				name, h.Label)
 		}
 	}
 	if len(runningOn) > 1 {
-		readiness.AddWarning("the VM is running on several hypervisors (%s), and fencing would stop it on all of "+
-			"them. These VMs have the same UUID. If one of them is a copy, give the copy a new UUID",
+		readiness.AddWarning("fencing would stop the VM on several hypervisors (%s), because a VM with its UUID is "+
+			"running on each of them. If one of these VMs is a copy, give the copy a new UUID",
 			strings.Join(runningOn, ", "))
 	}
 }

@@ -211,8 +211,8 @@ func (d *Device) interpretSurvey(s survey) (fencing.Reading, error) {
 	}
 	reading.Raw = strings.Join(descriptions, ", ")
 	if len(stalledOn) > 0 { // This comes first, because the evidence shortens the text.
-		reading.Raw = "QEMU may still run after a stop on " + strings.Join(stalledOn, ", ") +
-			" that was never confirmed. " + reading.Raw
+		reading.Raw = "QEMU may still be running on " + strings.Join(stalledOn, ", ") +
+			" after an unconfirmed stop. " + reading.Raw
 	}
 
 	// A VM that is active on one hypervisor gets its command even if another one is unreachable.
@@ -249,7 +249,7 @@ func (d *Device) explainPartialStop(s survey, err error) error {
 		return err
 	}
 	return fmt.Errorf("the VM has been stopped on %s, but it is not confirmed off until %s responds. A second "+
-		"instance of the VM could be running there.\n%w",
+		"instance of the VM could be running on a hypervisor that does not respond.\n%w",
 		strings.Join(stoppedOn, " and "), strings.Join(failed, " and "), err)
 }
 

@@ -53,7 +53,7 @@ func TestRetriesDoNotConfirmAVMThatLibvirtHasGivenUpOn(t *testing.T) {
 				between(t, f, &history)
 				time.Sleep(time.Until(givesUpAt))
 				for range 2 {
-					must.Contain(t, f.retryPowerOff(t, &history).Reason, "QEMU may still run after a stop on hv1")
+					must.Contain(t, f.retryPowerOff(t, &history).Reason, "QEMU may still be running on hv1")
 				}
 			})
 		})
@@ -120,7 +120,7 @@ func TestUnfinishedStopOutlastsAChangeOfTheHypervisorsAddress(t *testing.T) {
 	runWithFixture(t, func(t *testing.T, f *fixture) {
 		history := fencing.History{UnfinishedStop: "192.0.2.1"}
 		for range 2 {
-			must.Contain(t, f.retryPowerOff(t, &history).Reason, "QEMU may still run after a stop on 192.0.2.1")
+			must.Contain(t, f.retryPowerOff(t, &history).Reason, "QEMU may still be running on 192.0.2.1")
 			must.Equal(t, history.UnfinishedStop, "192.0.2.1")
 		}
 

@@ -54,8 +54,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"quickly and never starts the VM", vmid, script)
 	}
 	if err := d.checkBackupJobs(ctx, &ready); err != nil {
-		ready.AddWarning("VM %d cannot be fenced during a backup, so check that no backup job includes it. The "+
-			"backup jobs could not be read from Proxmox VE.\n%v",
+		ready.AddWarning("Quorate cannot tell whether a backup job includes VM %d. A VM cannot be fenced during its "+
+			"backup, so check the backup jobs in Proxmox VE yourself. Reading the list of jobs failed.\n%v",
 			vmid, err)
 	}
 	return ready, nil

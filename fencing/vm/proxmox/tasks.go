@@ -98,8 +98,7 @@ func (e *endpoint) readTaskLog(ctx context.Context, node string, t task, limit i
 	lines, err := fetchData[[]logLine](ctx, e, fmt.Sprintf("%s/log?limit=%d", taskPath(node, t.UPID), limit))
 	// The API reports a missing log file as a successful response with this line.
 	if len(lines) == 1 && strings.HasPrefix(lines[0].Text, "unable to open file") && t.isActive() {
-		return nil, responseError{fmt.Errorf("stopped, but an active %s task has no log to show whether it will "+
-			"leave the VM off, so retry later", t.Type)}
+		return nil, responseError{fmt.Errorf("stopped, but an active %s task has no log and may restart it", t.Type)}
 	}
 	return lines, err
 }

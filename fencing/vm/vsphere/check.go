@@ -58,8 +58,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 
 func (c *readinessCheck) addUnknown(subject string, err error) {
 	if fault, ok := faultOf(err).(*types.NoPermission); ok {
-		c.result.AddWarning("it is unknown whether %s. The vSphere account lacks the privilege %s. Give the account "+
-			"the role Read-only on that object", subject, describePrivilege(fault))
+		c.result.AddWarning("it is unknown whether %s. The vSphere account lacks the privilege %s. To allow this "+
+			"check, give the account the role Read-only on the vSphere object "+
+			"concerned", subject, describePrivilege(fault))
 		return
 	}
 	c.result.AddWarning("it is unknown whether %s.\n%v", subject, err)
@@ -159,8 +160,8 @@ func (c *readinessCheck) checkHost(ctx context.Context) (err error) {
 		return entry.Key.Value == c.vm.ref.Value && strings.EqualFold(entry.StartAction, "powerOn")
 	})
 	if startsVM && valueOf(valueOf(config.Defaults).Enabled) {
-		c.result.AddWarning("after fencing, the VM would start again when its ESXi host boots. Autostart is enabled. " +
-			"Disable autostart for the VM, or make sure that the database does not start as a primary at boot")
+		c.result.AddWarning("after fencing, the VM would start again when its ESXi host boots, because autostart is " +
+			"enabled. Disable autostart for the VM, or make sure that the database does not start as a primary at boot")
 	}
 	return nil
 }

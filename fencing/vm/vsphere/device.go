@@ -171,7 +171,8 @@ func (d *Device) awaitTask(ctx context.Context, ref reference) error {
 			return explainError(reportedFault{property[types.LocalizedMethodFault](task, "info.error")})
 		}
 		if !retry.Sleep(ctx, pause) {
-			return fmt.Errorf("%w with a result in time. The vSphere power command (%s) has not finished",
+			return fmt.Errorf("%w in time. vSphere accepted the power command, but has not reported that its task %s "+
+				"is finished",
 				fencing.ErrNoResponse, ref.Value)
 		}
 	}

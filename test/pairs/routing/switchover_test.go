@@ -140,7 +140,8 @@ func (r *fixture) checkDNSTest(t *testing.T, routes []route) {
 			says: []string{
 				"10.0.9.1: honors",
 				"local lookup: returns " + ipB,
-				"no connection to a replica or former primary stayed open during the test. Checked: [" + ipA + ":5433]",
+				"No connection to a replica or former primary stayed open during the test. " +
+					"Checked addresses: " + ipA + ":5433\n",
 			},
 		},
 		{on: "floor", args: "app." + zone + " --local --resolver 10.0.9.3,10.0.9.5", code: 1, says: []string{

@@ -264,7 +264,7 @@ func TestFailoverSlots(t *testing.T) {
 	pg1.runScript("pg_ctl -w -t 120 stop")
 	g.promoteServer(recovery.StepSwitchover, pg2)
 	pg1.startAsStandbyOf(pg2)
-	g.expectCheck("pg1", "standby.slots", "feed is left over from when that member was primary")
+	g.expectCheck("pg1", "standby.slots", "feed is left over from when this replica was the primary")
 }
 
 // TestLoginAndPrivileges checks that the driver's database role has no unnecessary privileges, and

@@ -236,10 +236,11 @@ func TestContracts(t *testing.T) {
 `
 	wc.Apply(t, fmt.Sprintf(contracts, inDays(30), inDays(-3), inDays(200)))
 	waitCtl(t, wc, "hardware lifecycle",
-		"2 contracts are due. The known renewal costs total 2400.00 EUR. No renewal cost is configured for 1 contract.",
+		"2 contracts are due for renewal. The known renewal costs total 2400.00 EUR. "+
+			"No renewal cost is configured for 1 contract.",
 		"expired", "expiring")
 	waitCtl(t, wc, "hardware lifecycle --within 365d",
-		"3 contracts are due. The known renewal costs total 2700.50 EUR.")
+		"3 contracts are due for renewal. The known renewal costs total 2700.50 EUR.")
 	waitCtl(t, wc, "alert list -o json", "contract-expiring", "contract-expired", "It covers host db1")
 	waitMetrics(t, wc, `quorate_contract_cost{contract="ilo",currency="EUR"} 300.5`,
 		`quorate_contract_end_timestamp_seconds{contract="ilo",kind="license"}`)

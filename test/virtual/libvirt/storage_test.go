@@ -44,7 +44,7 @@ func TestBlockedStorage(t *testing.T) {
 	lab.WaitText(t, 2*time.Minute, func(ctx context.Context) (string, error) {
 		return hv.TryVirsh(ctx, "domstate", "--reason", guest.Name)
 	}, "shut off (destroyed)")
-	must.Contain(t, fence(unfinishedStop).Reason, "QEMU may still run after a stop on "+hv.IP())
+	must.Contain(t, fence(unfinishedStop).Reason, "QEMU may still be running on "+hv.IP())
 
 	before := guest.Counter(t)
 	guest.UnblockStorage(t)

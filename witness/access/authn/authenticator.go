@@ -235,8 +235,17 @@ func (g *Authenticator) RecordRejectedConn(port, reason, from string) {
 func describeRejectedConn(port, reason string) string {
 	switch port {
 	case "join":
-		if reason == "join.address" {
+		switch reason {
+		case "join.address":
 			return "a new witness tried to join with the address or name of another witness (rule join.address)"
+		case "join.used":
+			return "a machine tried to join the witness cluster with an already used invitation (rule join.used)"
+		case "join.expired":
+			return "a machine tried to join the witness cluster with an expired invitation (rule join.expired)"
+		case "join.revoked":
+			return "a machine tried to join the witnesses, but its invitation is no longer valid (rule join.revoked)"
+		case "join.unknown":
+			return "a machine tried to join the witnesses with an unknown or expired invitation (rule join.unknown)"
 		}
 		return "a machine tried to join the witness cluster, and was refused by rule " + reason
 	case "peer":
@@ -247,8 +256,8 @@ func describeRejectedConn(port, reason string) string {
 		port = "Redis Sentinel"
 	}
 	if reason == "rejected by peer" {
-		reason = "the client aborted the TLS handshake, which counts as a refused login. The client may not trust " +
-			"the witness's certificate"
+		return fmt.Sprintf("a connection to the %s port failed, because the client aborted the TLS handshake. "+
+			"The client may not trust the witness's certificate. Quorate counts this as a refused login", port)
 	}
 	return fmt.Sprintf("a connection to the %s port failed (%s)", port, reason)
 }

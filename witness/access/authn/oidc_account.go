@@ -171,8 +171,8 @@ func (p *Provider) callerForAccount(account oidcAccount, s *witness.State) (acce
 
 // newUnknownAccountError explains why an account with a valid ID token has no access.
 func newUnknownAccountError(account oidcAccount, s *witness.State) error {
-	text := fmt.Sprintf("%s is not the login of any Quorate user, and none of the account's SSO groups has a "+
-		"role", account)
+	text := fmt.Sprintf("%s is not the login of any Quorate user. None of your SSO groups has a role in "+
+		"Quorate either", account)
 	if s.PrincipalByLogin(account.Name) != nil {
 		text = fmt.Sprintf("the login %s is already linked to a different SSO account. Your account may have "+
 			"been recreated, or someone else may have had this login before you", account)

@@ -36,7 +36,7 @@ func TestProviderFlow(t *testing.T) {
 		"for another client": {claims: map[string]any{"aud": "theirs"}, fault: "audience"},
 		"without a role": {
 			claims: map[string]any{"groups": []string{"staff"}},
-			fault:  "none of the account's SSO groups",
+			fault:  "None of your SSO groups",
 		},
 		"groups of another": {claims: map[string]any{"groups": nil}, fault: "does not match the user"},
 	} {

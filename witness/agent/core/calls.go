@@ -170,7 +170,7 @@ func (c *Core) checkReadyInTerm(t *term) error {
 	switch {
 	case t.phase >= phaseClosing:
 		reason := cmp.Or(t.endReason, "the agent's session with the witnesses has expired")
-		return errors.New("the member is stepping down: " + reason)
+		return errors.New("the member is stepping down. Reason: " + reason)
 	case t.epoch == 0 && t.armedExpiry == 0:
 		return errors.New("self-fencing is not armed yet")
 	case c.failedChecks >= maxFailedChecks:
@@ -200,7 +200,8 @@ func (c *Core) checkReadyToAcquire(now time.Duration) error {
 	case c.status.Role != driver.RoleReplica:
 		return errors.New("the service is " + string(c.status.Role))
 	case now < c.cooldownUntil && c.component.State == "": // A multi-primary member serves in any case.
-		return errors.New("the member cannot become the primary yet, because it failed recently: " + c.cooldownReason)
+		return errors.New("the member cannot become the primary yet, because it failed recently. Last failure: " +
+			c.cooldownReason)
 	case c.status.IneligibleReason != "":
 		return errors.New(c.status.IneligibleReason)
 	}
@@ -392,7 +393,7 @@ func (c *Core) extendOrLapseTerm(now time.Duration, call *Call, response api.Lea
 		reportedAlone := call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
 		t.aloneConfirmed = response.HoldsLease && response.Mode == api.ModeAlone && reportedAlone
 	default:
-		c.lapseTerm(now, "the witnesses report that this member does not hold the lease: "+response.Reason)
+		c.lapseTerm(now, "the witnesses report that this member does not hold the lease. Details: "+response.Reason)
 	}
 }
 
@@ -408,7 +409,7 @@ func (c *Core) stepDownOnRequest(now time.Duration, response api.LeaseResponse) 
 		// the lease back.
 		c.failTerm(now, response.Reason)
 	default:
-		c.closeTerm(now, "the witnesses asked this member to give up the lease: "+response.Reason)
+		c.closeTerm(now, "the witnesses asked this member to give up the lease. Details: "+response.Reason)
 	}
 }
 

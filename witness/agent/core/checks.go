@@ -23,7 +23,7 @@ func describeFailedCheck(err error) string {
 	if errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrBusy) {
 		return err.Error()
 	}
-	return "the service is not responding: " + err.Error()
+	return "the service is not responding. Error: " + err.Error()
 }
 
 // noteSignOfLife sets uncheckedReason if a check has failed in a way that shows that the service is

@@ -252,7 +252,7 @@ func (c *Core) HandleJobResult(now time.Duration, result JobResult) {
 		c.followedEpoch = 0
 		c.serviceError = ""
 		if result.Err != nil {
-			c.serviceError = "the service failed to start: " + result.Err.Error()
+			c.serviceError = "the service failed to start. Error: " + result.Err.Error()
 		}
 	case JobFollow:
 		c.lostWrites = cmp.Or(result.LostWrites, c.lostWrites)
@@ -310,7 +310,7 @@ func (c *Core) handlePromotionResult(now time.Duration, job *Job, result JobResu
 	// promoted again. Even so, the service is demoted and checked before the lease is released.
 	t.neverWritable = !job.hadWritten && errors.Is(result.Err, driver.ErrNotPromoted)
 	if result.Err != nil {
-		c.failTerm(now, "the promotion failed: "+result.Err.Error())
+		c.failTerm(now, "the promotion failed. Error: "+result.Err.Error())
 	} else if t.phase == phaseAcquired {
 		t.phase = phasePromoted
 	}

@@ -92,9 +92,10 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"The agent did not confirm in time that this is safe. If I/O stays frozen, check that `PARTS=` "+
-				"includes drbd in nfs.conf, iscsi.conf or your own storage configuration (see "+
-				"docs/guides/storage.md). The confirmation was expected in %[1]s", markerPath, h.Resource)
+				"The agent did not confirm in time that this is safe. If I/O stays frozen, the agent may not be "+
+				"managing DRBD. In nfs.conf, iscsi.conf or your own storage configuration, check that the variable "+
+				"`PARTS` lists `drbd` (see docs/guides/storage.md). The confirmation was expected in the file %[1]s",
+				markerPath, h.Resource)
 		}
 	}
 }

@@ -167,7 +167,7 @@ func TestUnconfirmedPowerOffIsFailure(t *testing.T) {
 	w := newFixture(t)
 	w.bmcFailuresLeft.Store(5)
 	code, errs := w.runWithArgs("-o", "off", "-n", "pg2")
-	if code != exitFail || !strings.Contains(errs, "the power action is unconfirmed") {
+	if code != exitFail || !strings.Contains(errs, "the power action failed or is unconfirmed") {
 		t.Errorf("code %d, errors %q", code, errs)
 	}
 	if code, _, _ := w.runAgent("action=status\nplug=pg2"); code != exitOK {

@@ -48,8 +48,8 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 		return a.acceptEvidence(host.Name, evidence)
 	}
 	if selfFences {
-		return fmt.Errorf("%w. The witnesses also cannot confirm yet that SBD has reset the node. If the node is "+
-			"still not fenced later, try again. For reference, %s", err, host.SelfFencing.Reason)
+		return fmt.Errorf("%w. The witnesses also cannot confirm yet that SBD has reset the node, so try "+
+			"again later. %s", err, host.SelfFencing.Reason)
 	}
 	return err
 }
@@ -77,8 +77,10 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) api.Evidence {
 // acceptEvidence prints that the host is already fenced. It fails only if it cannot write the
 // message.
 func (a *agent) acceptEvidence(name string, evidence api.Evidence) error {
-	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so fence_witness does not need to power it "+
-		"off\n",
-		name, evidence)
+	reason := "An operator has confirmed that it is off"
+	if evidence == api.EvidenceSelfFenced {
+		reason = "Its SBD watchdog has had enough time to reset it"
+	}
+	_, err := fmt.Fprintf(a.out, "%s is already fenced, so no power-off is needed. %s\n", name, reason)
 	return err
 }

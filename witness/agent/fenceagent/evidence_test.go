@@ -113,7 +113,7 @@ func TestConfirmationReleasesPacemaker(t *testing.T) {
 	for _, action := range []string{"off", "reboot"} {
 		input := "timeout=5\nplug=n1\naction=" + action
 		check := func(t *testing.T, p *pair, result string) {
-			must.Contain(t, result, "exit 0", "confirmed-by-operator")
+			must.Contain(t, result, "exit 0", "An operator has confirmed that it is off")
 			if p.countRequests(cluster.RequestFenceOn) > 0 {
 				t.Error("the agent tried to power on a host that an operator confirmed to be off")
 			}

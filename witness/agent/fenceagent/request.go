@@ -43,15 +43,15 @@ func (a *agent) attemptPowerAction(ctx context.Context, hosts *hostList, host *a
 	// confirmed. A power-off that is already confirmed is not repeated, because the device may be
 	// unreachable by now.
 	if host.Evidence.IsPowerOff() {
-		fmt.Fprintf(a.out, "%s: already powered off (%s)\n", host.Name, host.Evidence)
+		fmt.Fprintf(a.out, "%s: already powered off, as confirmed by a fence device\n", host.Name)
 	} else if err := a.submitAndWait(ctx, hosts, host, "off", incident); err != nil {
 		return err
 	}
 	if a.action == "reboot" {
 		// The power-off has fenced the node, so Pacemaker can continue even if the power-on fails.
 		if err := a.submitAndWait(ctx, hosts, host, "on", incident); err != nil {
-			fmt.Fprintf(a.errOut, "fence_witness: %s is confirmed off, but the reboot may not have powered it on "+
-				"again. Cause: %v\n",
+			fmt.Fprintf(a.errOut, "fence_witness: %s was fenced, but may still be off. The power-on for the reboot "+
+				"failed or is unconfirmed. Cause: %v\n",
 				host.Name, err)
 		}
 	}

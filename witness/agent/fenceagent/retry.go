@@ -44,10 +44,10 @@ func (e *unsuccessfulRequestError) Error() string {
 	case api.StatusRefused:
 		text = fmt.Sprintf("the request was refused by rule %s. Reason: %s", e.request.Rule, e.request.Message)
 	case api.StatusFailed:
-		text = "the power action is unconfirmed, so the host may be on or off. Details: " + e.request.Message
+		text = "the power action failed or is unconfirmed. The host may be on or off. Details: " + e.request.Message
 	}
 	if e.explain != "" {
-		text += ". For details, run `" + e.explain + "`"
+		text += ". For more information, run `" + e.explain + "`"
 	}
 	return text
 }
@@ -68,7 +68,8 @@ func (a *agent) runPowerAction(ctx context.Context, hosts *hostList, host *api.H
 		isUnsuccessful := errors.As(err, &unsuccessful)
 		if err != nil && !isUnsuccessful && previousErr != nil {
 			// The retry has no result, typically because the time ran out in the middle of it.
-			return fmt.Errorf("%w. This was a retry. Result of the earlier request: %w", err, previousErr)
+			return fmt.Errorf("%w. This request was a retry, because an earlier request had ended with "+
+				"this error: %w", err, previousErr)
 		}
 		shouldRetry := !a.interactive && isUnsuccessful && unsuccessful.isTemporary()
 		if !shouldRetry {

@@ -123,7 +123,7 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 			p.waitUntil("a request", func() bool { return p.mem.State().Index > before })
 			p.mem.Advance(time.Minute)
 			p.mem.Do(t, entry.Noop{})
-			must.Contain(t, wait(), "exit 0", "n1 is already fenced (evidence: self-fenced)")
+			must.Contain(t, wait(), "exit 0", "n1 is already fenced, so no power-off is needed. Its SBD watchdog")
 			if p.mem.State().Host("n1").Fenced || p.countRequests(cluster.RequestFenceOn) > 0 {
 				t.Error("a reset by SBD was treated as a power-off")
 			}

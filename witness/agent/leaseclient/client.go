@@ -95,8 +95,8 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 		return "", err
 	}
 	if body.Epoch != epoch {
-		return "", fmt.Errorf("this member's promotion is outdated. The cluster's epoch (promotion counter) is now "+
-			"%d, but was %d when the member was chosen", body.Epoch, epoch)
+		return "", fmt.Errorf("this member's promotion is no longer valid. The cluster's epoch (promotion counter) "+
+			"is now %d, but was %d when the member was chosen as primary", body.Epoch, epoch)
 	}
 	return body.Token, nil
 }

@@ -192,8 +192,8 @@ func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	}
 	addStatus(findings, status)
 	if err := e.checkPeer(ctx); err != nil {
-		findings.Problemf("This host cannot log in to the server on %s. It would be unable to replicate from that "+
-			"server. Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
+		findings.Problemf("This host cannot log in to the database server on %s, so it could not replicate from "+
+			"there. Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil
 }
@@ -206,13 +206,14 @@ func endpointOf(s *pairproto.Server) api.Endpoint {
 // prevents a promotion is a problem on the replica, but only a warning on the current primary.
 func addStatus(f *pairproto.Findings, status driver.Status) {
 	if status.IneligibleReason != "" {
-		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.IneligibleReason, "."))
+		f.Problemf("The server cannot be a primary. Reason: %s.", strings.TrimSuffix(status.IneligibleReason, "."))
 	}
 	if status.NoFailover != "" && status.Role == driver.RolePrimary {
-		f.Warnf("After a failover to the replica, this server would not be eligible to become the primary again: %s.",
+		f.Warnf("After a failover to the replica, this server could not become the primary again. Reason: %s.",
 			strings.TrimSuffix(status.NoFailover, "."))
 	} else if status.NoFailover != "" {
-		f.Problemf("The server would never be promoted in a failover: %s.", strings.TrimSuffix(status.NoFailover, "."))
+		f.Problemf("The server would never be promoted in a "+
+			"failover. Reason: %s.", strings.TrimSuffix(status.NoFailover, "."))
 	}
 	for _, warning := range status.Warnings {
 		f.Warnf("The agent reports: %s.", strings.TrimSuffix(warning, "."))

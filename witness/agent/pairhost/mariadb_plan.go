@@ -180,7 +180,7 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 			"rollback can restore it. Cause: %s.", err)
 	}
 	if err := checkLinkRunning(link); err != nil {
-		p.Problemf("Repair the replica before you adopt the pair. Currently, %s.", err)
+		p.Problemf("Repair the replica before you adopt the pair. On the replica, %s.", err)
 	}
 	if link["SQL_Delay"] != "0" {
 		p.Problemf("The replica is delayed by %s s, so it would be too far behind to take over in a failover. Set "+
@@ -242,7 +242,8 @@ func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string)
 		}
 		return s.startReplication(ctx)
 	}
-	p.addChange(restart, "Restart the replica to enable %s. The primary keeps running.", strings.Join(reasons, " and "))
+	p.addChange(restart, "Restart the replica, while the primary keeps running. The "+
+		"restart enables %s.", strings.Join(reasons, " and "))
 }
 
 // listensOn reports whether a list of bind addresses covers an IP address. Host names are not
@@ -276,8 +277,8 @@ func (s *mariadbServer) planRuntimeOptions(p *plan) {
 func (s *mariadbServer) planOptionFile(p *plan, options map[string]string) {
 	dir := firstExisting(optionDirs)
 	if dir == "" || s.defaultsFile != "" {
-		p.Problemf("Cannot add an option file, because the server does not read its options from %s. "+
-			"Configure the agent manually (docs/guides/mariadb.md).",
+		p.Problemf("Cannot add an option file for the settings that the agent needs. The server does not read its "+
+			"options from %s. Configure the agent manually (docs/guides/mariadb.md).",
 			strings.Join(optionDirs, " or "))
 		return
 	}

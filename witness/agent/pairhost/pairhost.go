@@ -122,8 +122,8 @@ func (h *host) run(ctx context.Context, step pairproto.Step) error {
 		if step == pairproto.StepRestore {
 			return nil // The adoption failed before it changed anything here.
 		}
-		return fmt.Errorf("this host has no record of the earlier steps of the adoption of cluster "+
-			"%s", h.request.Cluster)
+		return fmt.Errorf("the adoption of cluster %s cannot continue, because this host has no record "+
+			"of starting it", h.request.Cluster)
 	}
 	h.request = &j.Request
 	return h.runPrepared(ctx, step, j)

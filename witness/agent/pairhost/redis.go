@@ -315,8 +315,8 @@ func (c *redisConfig) renamedCommands() (map[string]string, error) {
 			renamed[command] = name
 		} else if isRenamed && slices.Contains(requiredCommands, command) {
 			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. In the "+
-				"server's rename-command line for that command, replace the empty string with a new name that is "+
-				"hard to guess. Then restart the server.", command)
+				"server's configuration, replace the empty name in `rename-command %[1]s` with a name that is hard "+
+				"to guess. Then restart the server.", command)
 		}
 	}
 	return renamed, nil

@@ -103,11 +103,11 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
 		if err != nil {
-			f.Problemf("The Sentinel at %s cannot be queried (%s). Quorate needs access to remove this pair from "+
-				"that Sentinel, which could otherwise start its own failover. If the Sentinel requires a password, "+
-				"use `--sentinel-login default` to log in as its default user. If it is stopped, start it. If it no "+
-				"longer exists, run SENTINEL RESET %s on the other Sentinels.",
-				found[i].Address, err, found[i].Name)
+			f.Problemf("The Sentinel at %s cannot be queried. Quorate needs access to remove this pair from that "+
+				"Sentinel, which could otherwise start its own failover. If the Sentinel requires a password, use "+
+				"`--sentinel-login default` to log in as its default user. If the Sentinel is stopped, start it. If "+
+				"it no longer exists, run SENTINEL RESET %s on the other Sentinels. The error is: %s",
+				found[i].Address, found[i].Name, err)
 		}
 		for _, address := range peers {
 			found = addSentinel(found, address, found[i].Name)
@@ -179,8 +179,8 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 				found.Address)
 		}
 		if script := cmp.Or(found.Master["client-reconfig-script"], found.Master["notification-script"]); script != "" {
-			p.Warnf("The Sentinel at %s will no longer run the script %s for this pair. A rollback of the adoption "+
-				"does not add the script to the Sentinel again.",
+			p.Warnf("The Sentinel at %s will no longer run its script for this pair. The script is %s. A rollback "+
+				"of the adoption does not add the script to the Sentinel again.",
 				found.Address, script)
 		}
 	}

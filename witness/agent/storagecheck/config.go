@@ -55,7 +55,7 @@ func Validate(all []Config) error {
 			add("the entry must have exactly one of the sections `gluster` and `ceph`")
 		}
 		if c.Gluster != nil && c.Gluster.Volume == "" {
-			add("gluster: volume: is required")
+			add("the setting `volume` is missing from the `gluster` section")
 		}
 	}
 	return errors.Join(errs...)

@@ -148,5 +148,5 @@ func TestOnlyLastingOutageIsReported(t *testing.T) {
 
 func TestValidateListsAllErrors(t *testing.T) {
 	err := Validate([]Config{{Host: "a b"}, {Name: "a", Gluster: &Gluster{}}, {Name: "a", Ceph: &Ceph{}}})
-	must.Contain(t, err.Error(), "`name` is missing", "host: must", "exactly one", "volume: is required", "same name")
+	must.Contain(t, err.Error(), "`name` is missing", "host: must", "exactly one", "`volume` is missing", "same name")
 }

@@ -46,8 +46,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	rec, err := w.journal.readRecord(task.Key)
 	switch {
 	case err != nil:
-		return w.failedOutcome("task %s was not run, because the agent cannot read its task journal. "+
-			"Cause: %v", name, err)
+		return w.failedOutcome("task %s was not run. The agent cannot read its task journal, which shows whether "+
+			"the task has already run. Cause: %v", name, err)
 	case rec != nil && rec.Outcome != nil:
 		return *rec.Outcome
 	case rec != nil:
@@ -55,6 +55,9 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	case !known && name == jobNetwork:
 		return w.failedOutcome("network drills are not allowed on this host. To allow them, add `network_drills: "+
 			"true` to the `tasks` entry for the cluster %s in agent.yaml", w.Cluster)
+	case !known && len(w.jobs) == 0:
+		return w.failedOutcome("the agent has no command %s. "+
+			"Add the command to the `tasks` entry for the cluster %s in agent.yaml", name, w.Cluster)
 	case !known:
 		return w.failedOutcome("the agent has no command %s. The available commands are %s. "+
 			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml",
@@ -64,8 +67,8 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 	}
 	rec = &record{Key: task.Key, Job: name, Started: time.Now()}
 	if err := w.journal.writeRecord(rec); err != nil {
-		return w.failedOutcome("task %s was not run, because the agent cannot write its task journal. "+
-			"Cause: %v", name, err)
+		return w.failedOutcome("task %s was not run. The agent cannot write its task journal, so it could not "+
+			"prevent the task from running twice. Cause: %v", name, err)
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", task.Execution, "step", task.Step.ID)
 	outcome, err := stepJob.run(hook.WithScope(ctx, w.buildHookScope(task)), task)

@@ -231,9 +231,9 @@ func (t patroniTimeouts) findProblem() Problem {
 	if ttl >= least {
 		return Problem{}
 	}
-	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. To "+
-		"let the address expire on that host before a failover, raise Patroni's `ttl` from %g to at least "+
-		"%g", ttl, least)}
+	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. "+
+		"Patroni could promote a replica before the virtual IP has expired on the hung host. Raise Patroni's `ttl` "+
+		"from %g to at least %g", ttl, least)}
 }
 
 // watchWitness follows the cluster on one witness with long polls, until a request fails.

@@ -107,8 +107,8 @@ func TestProbes(t *testing.T) {
 		"http url=https://WEB/private; ca=PEM; token=right":      "ok: ",
 		"postgres database=d; address=MUTE":                      "did not respond in time",
 		"dns resolvers=DNS; name=good":                           "ok: ",
-		"dns resolvers=DNS; name=stale": "returned 192.0.2.1 for stale. " +
-			"(expected 192.0.2.2)",
+		"dns resolvers=DNS; name=stale": "unexpected answer for stale. " +
+			"It returned 192.0.2.1 instead of 192.0.2.2",
 		"dns resolvers=DNS; name=moved":                                "no verdict",
 		"dns resolvers=DNS; name=foreign":                              "Set `expect`",
 		"dns resolvers=DNS; name=foreign; expect=192.0.2.1, 192.0.2.9": "ok: ",

@@ -66,15 +66,16 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		if len(want) == 0 && c.Resolver != nil {
 			want = c.Resolver.Addresses(name)
 		}
+		displayName := strings.TrimSuffix(name, ".")
 		if len(want) == 0 {
 			return fmt.Errorf("the DNS check has no expected address for %s. Set `expect` to the addresses that the "+
 				"name should resolve to, or use a name that the witnesses serve",
-				strings.TrimSuffix(name, "."))
+				displayName)
 		}
 		if len(resolvers) == 0 {
 			if resolvers, err = parent.SystemResolvers(); err != nil {
-				return fmt.Errorf("cannot find the system's DNS resolvers (%w). "+
-					"Set `resolvers` in the check's settings", err)
+				return fmt.Errorf("cannot find the system's DNS resolvers. "+
+					"Set `resolvers` in the check's settings. Error: %w", err)
 			}
 			// The system's resolvers may run on this machine, so they have their own dialer.
 			dial = c.DialResolver
@@ -88,7 +89,7 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		for _, resolver := range resolvers {
 			got, err := queryResolver(ctx, dial, resolver, name, queryType)
 			if err != nil {
-				return fmt.Errorf("resolver %s failed to resolve %s: %w", resolver, name, err)
+				return fmt.Errorf("resolver %s failed to resolve %s. Error: %w", resolver, displayName, err)
 			}
 			if len(got) > 0 && !slices.ContainsFunc(got, isUnexpected) {
 				continue
@@ -97,11 +98,11 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 				return errNoVerdict
 			}
 			returned := cmp.Or(textutil.JoinFirst(got, 3), "no address")
-			return fmt.Errorf("resolver %s returned %s for %s (expected %s)",
-				resolver, returned, name, textutil.JoinFirst(want, 3))
+			return fmt.Errorf("resolver %s gave an unexpected answer for %s. It returned %s instead of %s",
+				resolver, displayName, returned, textutil.JoinFirst(want, 3))
 		}
 		resolverCount := textutil.FormatCount(len(resolvers), "resolver")
-		r.Text = fmt.Sprintf("%s resolves to %s on %s", name, textutil.JoinFirst(want, 3), resolverCount)
+		r.Text = fmt.Sprintf("%s resolves to %s on %s", displayName, textutil.JoinFirst(want, 3), resolverCount)
 		return nil
 	}
 }

@@ -91,21 +91,21 @@ func buildConditions(s *witness.State, statuses []alert.CheckStatus, lags []lagF
 			}
 			continue
 		case status.Verdict == verdictFailing && status.Driver == alert.CheckBackup:
-			add(alert.ClusterBackupStale, " is failing: %s", failureText)
+			add(alert.ClusterBackupStale, " is failing. Cause: %s", failureText)
 		case status.Verdict == verdictFailing:
-			add(alert.CheckFailing, " is failing when run from %s. Cause: %s", strings.Join(failingWitnesses, ", "),
-				failureText).Severe = true
+			add(alert.CheckFailing, " is failing on most witnesses. It fails when run from %s. Cause: %s",
+				strings.Join(failingWitnesses, ", "), failureText).Severe = true
 			// Unless a witness has seen the certificate, its expiry is unknown: a failure does not
 			// show that it was renewed.
 			undecided[alert.Subject(alert.TLSExpiring, status.Name)] = expiryText == ""
 		case status.Verdict == verdictPath && status.Driver != alert.CheckBackup:
 			// Backup checks are excluded, because all witnesses get the same reports a moment
 			// later.
-			add(alert.CheckPartlyFailing, " is failing only when run from %s. Cause: %s",
+			add(alert.CheckPartlyFailing, " is failing on only some witnesses. It fails when run from %s. Cause: %s",
 				strings.Join(failingWitnesses, ", "), failureText).Witness = failingWitnesses[0]
 		}
 		if expiryText != "" {
-			add(alert.TLSExpiring, " found that %s", expiryText)
+			add(alert.TLSExpiring, " found a certificate that expires soon. Details: %s", expiryText)
 		}
 	}
 	for _, finding := range lags {

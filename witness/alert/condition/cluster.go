@@ -64,8 +64,8 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 		}
 	}
 	if hosts, cost, remedies := state.UntestedHosts(c.Name); len(hosts) > 0 {
-		untested := alert.NewCondition(alert.UntestedDevice, c.Name, "the fence devices of %s are untested. As a "+
-			"result, %s",
+		untested := alert.NewCondition(alert.UntestedDevice, c.Name,
+			"the fence devices of %s are untested. They might control the wrong machines. As a result, %s",
 			strings.Join(hosts, ", "), cost)
 		out = append(out, withSteps(untested, remedies...))
 	}
@@ -177,7 +177,9 @@ func degradedConditions(v witness.View, c *cluster.Cluster, h *health.Health) []
 			condition := alert.NewCondition(alert.Degraded, c.Name,
 				"%s is unreachable and has no connection to the witnesses", m.Name)
 			return []alert.Condition{
-				withSteps(condition, api.Remedy{Text: "check host " + m.Host + " and its network connection"}),
+				withSteps(condition, api.Remedy{
+					Text: "check that its host, " + m.Host + ", is running and has a network connection",
+				}),
 			}
 		}
 	}
@@ -297,7 +299,7 @@ func fenceDeviceConditions(v witness.View, name string) []alert.Condition {
 	switch wrong := s.WrongDevices(name); {
 	case len(wrong) > 0:
 		c = withSteps(alert.NewCondition(alert.WrongDevice, name,
-			"fence device %s reports %s as off, but the host is running. Evidence: %s",
+			"fence device %s appears to control a machine other than host %s. Observed: %s",
 			wrong[0].Device, name, wrong[0].WrongReason),
 			host.WrongDeviceSteps(name, wrong...)...)
 		c.Severe = len(s.ReadyWitnesses(name)) == 0
@@ -309,8 +311,8 @@ func fenceDeviceConditions(v witness.View, name string) []alert.Condition {
 			}
 		}
 		c = withSteps(alert.NewCondition(alert.Unfenceable, name,
-			"%s cannot be fenced. No witness was able to use its fence devices. Cause: %s",
-			name, strings.Join(failures, "; ")),
+			"%s cannot be fenced. No witness was able to use its fence devices. Error for %s",
+			name, strings.Join(failures, ". Error for ")),
 			api.Remedy{
 				Text:    "fix the fence device or its configuration, and test it again:",
 				Command: "witnessctl fence test " + name,

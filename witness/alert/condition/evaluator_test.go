@@ -206,7 +206,7 @@ func TestALostSiteIsOneAlert(t *testing.T) {
 		must.Equal(t, w.notificationsAfter(6*time.Second), want)
 		for _, a := range w.State().Alerts.OpenAlerts() {
 			must.Equal(t, fmt.Sprint(a.WorstCondition().Text, a.Clusters),
-				"site s1 is down (no response from witness w1, c0-1, c1-1). Affected clusters: c0, c1[c0 c1]")
+				"site s1 is down. There is no response from witness w1, c0-1, c1-1. Affected clusters: c0, c1[c0 c1]")
 		}
 		healWitnesses(w)
 		must.Equal(t, w.notificationsAfter(time.Minute), "")

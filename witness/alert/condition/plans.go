@@ -27,8 +27,8 @@ func requestConditions(s *witness.State) (out []alert.Condition) {
 			name, _, _ = s.MemberOn(r.Host)
 		}
 		c := withCluster(s, name, alert.NewCondition(alert.ApprovalPending, fmt.Sprint("request/", id),
-			"request %d by %s (%s of %s) is waiting for approval from a second user. The requester's reason: %s",
-			id, r.By, message.ActionName(cluster.FencingKind(r.Kind, r.AllowStorage)), r.Host+r.Cluster, r.Reason))
+			"request %d (%s of %s) is waiting for approval from a second user. Reason given by %s: %s",
+			id, message.ActionName(cluster.FencingKind(r.Kind, r.AllowStorage)), r.Host+r.Cluster, r.By, r.Reason))
 		c.Host = r.Host
 		c.NextSteps = health.ApprovalSteps(id)
 		// While the cluster has no primary, group the pending approval into the alert about that
@@ -65,8 +65,8 @@ func executionConditions(v witness.View) (out []alert.Condition) {
 			if e.State == recovery.Completed {
 				result = "completed with a problem"
 			}
-			c := alert.NewCondition(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s",
-				e.ID, e.Plan, result, e.Reason)
+			c := alert.NewCondition(alert.ExecutionStopped, e.Plan,
+				"recovery plan %s has %s (execution %d). Reason: %s", e.Plan, result, e.ID, e.Reason)
 			c = withSteps(c, api.Remedy{Command: showCommand()})
 			c.Causes = clusterSubjects(e.Clusters())
 			out = append(out, withClusters(s, e.Clusters(), c))

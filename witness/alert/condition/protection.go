@@ -28,7 +28,7 @@ func protectionConditions(
 			if e.Lost {
 				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
 					"failover may be blocked if the primary fails and the witnesses cannot power it off. Quorate can "+
-						"no longer fall back on %s, because %s",
+						"no longer fall back on %s to prevent split-brain, because %s",
 					cluster.DescribeEvidence(e.Kind), e.Reason)
 				out = append(out, withSteps(lost, e.NextSteps...))
 			}

@@ -122,7 +122,7 @@ func siteConditions(v witness.View, o *Observed, hosts *hostIndex) (out []alert.
 		}
 		clusters = sortedUnique(clusters)
 		c := alert.NewCondition(alert.SiteDown, site.Name,
-			"site %s is down (no response from %s). Affected clusters: %s",
+			"site %s is down. There is no response from %s. Affected clusters: %s",
 			site.Name, textutil.JoinFirst(names, 5), textutil.JoinFirst(clusters, 20))
 		c.Site = site.Name
 		c.Severe = true

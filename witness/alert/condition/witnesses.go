@@ -87,8 +87,8 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
 		out = append(out, withSteps(alert.NewCondition(alert.WitnessCount, "",
-			"the number of voting witnesses is even. %d witnesses tolerate only as many failures as %d witnesses "+
-				"do", n, n-1), api.Remedy{
+			"the number of voting witnesses is even. %d witnesses tolerate no more failures than %d would",
+			n, n-1), api.Remedy{
 			Text: "add or remove one witness to get an odd number",
 		}))
 	}
@@ -154,7 +154,7 @@ func formerAddressConditions(s *witness.State, o *Observed, wall time.Time) (out
 		// Reverted means that the witness returned to its previous address within an hour.
 		if len(s.Config.Clusters) > 0 && !former.Reverted && isRecent {
 			out = append(out, withSteps(alert.NewCondition(alert.StaleWitnessAddress, former.Peer,
-				"clients may still be configured to use %s", former), api.Remedy{
+				"clients may still be configured with an outdated address. Look for %s", former), api.Remedy{
 				Text: "remove the old witness address from all clients. Check `etcd3.hosts` in Patroni, " +
 					"the quorum device's `host` in corosync.conf, the server lists of witness-agent and " +
 					"fence_witness, and any DNS forwarders. Quorate cannot see these settings, " +
@@ -172,7 +172,7 @@ func formerAddressConditions(s *witness.State, o *Observed, wall time.Time) (out
 			continue
 		}
 		c := withSteps(alert.NewCondition(alert.StaleNameServer, former.Peer,
-			"the zone's `ns` setting still lists %s. DNS queries to the old address time out", former),
+			"DNS queries to an old witness address time out. The zone's `ns` setting still lists %s", former),
 			api.Remedy{
 				Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
 					"Then apply the configuration:",

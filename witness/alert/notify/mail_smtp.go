@@ -152,7 +152,7 @@ func (s *smtpSession) login() *webhook.Failure {
 		supported = append(supported, mechanism.name)
 	}
 	return &webhook.Failure{Final: true, Text: fmt.Sprintf(
-		"cannot log in to %s. The server offers %s, but Quorate supports only %s. "+
+		"cannot log in to %s. The server offers %s, but Quorate needs one of these mechanisms: %s. "+
 			"Use another SMTP port, or remove `user` and `password` to send without a login",
 		s.server.Host, cmp.Or(s.sanitizeReply(offered), "no authentication mechanism"), strings.Join(supported, ", "))}
 }

@@ -214,7 +214,7 @@ func (c *Notifier) Conditions(witness.View) (out []alert.Condition) {
 			}
 		}
 		if len(failures) > 0 {
-			found := alert.NewCondition(alert.ReceiverFailing, name, "cannot deliver alerts to receiver %s: %s",
+			found := alert.NewCondition(alert.ReceiverFailing, name, "cannot deliver alerts to receiver %s. Error: %s",
 				name, strings.Join(failures, "; "))
 			found.NextSteps = []api.Remedy{
 				{

@@ -48,7 +48,7 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
 			return nil, fmt.Errorf("the file was edited or is damaged. This line says that events %d to %d were not "+
-				"archived. That range must start at the next expected event, %d, and must not end before it",
+				"archived, but that range is invalid. The next expected event is %d",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

@@ -228,13 +228,13 @@ def find_member(args):
         plain = {m.source for m in members if "@" not in m.unit}
         members = [m for m in members if "@" not in m.unit or m.source not in plain]
     if not members:
-        stop("no process and no systemd service on this host runs a member of %s (%s). If Patroni is stopped and "
-             "has no service, add --no-restart and the path of its configuration. If it runs in a container, "
-             "configure it manually (docs/guides/patroni.md)" % (H["scope"], ", ".join(H["members"])))
+        stop("no process and no systemd service on this host runs a member of %s. Its members are %s. If Patroni "
+             "is stopped and has no service, add --no-restart and the path of its configuration. If it runs in a "
+             "container, configure it manually (docs/guides/patroni.md)" % (H["scope"], ", ".join(H["members"])))
     if len(members) > 1:
         choices = ", ".join("%s (%s)" % (m.source, m.unit or "no service") for m in members)
-        stop("several configurations on this host belong to %s: %s. Add the path of one to the command, or enable "
-             "only one of their services" % (H["scope"], choices))
+        stop("several configurations on this host belong to %s. They are %s. Add the path of one to the command, or "
+             "enable only one of their services" % (H["scope"], choices))
     return members[0]._replace(unit="") if args.no_restart else members[0]
 
 
@@ -256,8 +256,8 @@ def config_errors(member):
         errors.append("Patroni uses Kubernetes as its DCS, so the Services would no longer follow the primary. "
                       "This setup is not supported")
     if is_true(setting(member.config, "consul", "register_service")):
-        errors.append("Patroni registers a Consul service, which would disappear. Route the clients in another way, "
-                      "and turn off consul.register_service")
+        errors.append("Patroni registers a Consul service, which would disappear when Patroni leaves Consul. "
+                      "Route the clients in another way, and turn off consul.register_service")
     for path in member.files:
         # A symbolic link that the database user owns must not make root edit another user's file.
         if os.lstat(path).st_uid not in (0, os.stat(path).st_uid):

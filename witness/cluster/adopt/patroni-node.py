@@ -34,8 +34,8 @@ class Pending(Failure):
 @PARTS@
 
 def stop(*errors):
-    separator = "\n- " if len(errors) > 1 else " "
-    sys.exit("%s: nothing was changed:%s" % (os.uname()[1], "".join(separator + error + "." for error in errors)))
+    sys.exit("%s: nothing was changed. Fix the following, and run the script again:%s"
+             % (os.uname()[1], "".join("\n- " + error + "." for error in errors)))
 
 
 def wait_for(seconds, check):
@@ -210,9 +210,10 @@ def choose_watchdog(member):
         return verify_watchdog(member, dynamic_settings(member), needed)
     except Unusable as err:
         if needed:
-            stop("site failover needs a watchdog, and this host has no usable one.\n%s.\n"
-                 "Or run `witnessctl cluster adopt` again with another --site-failover" % err)
-        print("%s: the watchdog will not be used as evidence: %s." % (member.name, err))
+            stop("site failover needs a watchdog, and this host has no usable one.\n  Reason: %s.\n"
+                 "  To do without a watchdog, run `witnessctl cluster adopt` again with another value for "
+                 "--site-failover" % err)
+        print("%s: a failover will not rely on this host's watchdog. Reason: %s." % (member.name, err))
         return None
 
 
@@ -336,7 +337,8 @@ class Adoption:
             return
         settings = dynamic_settings(member)
         if is_true(settings.get("synchronous_mode")) and not is_true(settings.get("synchronous_mode_strict")):
-            print("Warning: replication is asynchronous from when the primary moves until the first standby has moved. "
+            print("Warning: replication will be asynchronous for a while. That starts when the script moves the "
+                  "primary to the witnesses, and ends when it has moved the first standby. "
                   "To prevent that, turn on synchronous_mode_strict first.")
 
     def check_patroni(self):
@@ -348,8 +350,8 @@ class Adoption:
                     "certificate, set ctl.certfile and ctl.keyfile" % err]
         if self.state.get("pause") or self.args.check:
             return []
-        return ["pause the cluster first, or PostgreSQL stops with Patroni: `patronictl -c %s pause --wait`"
-                % self.member.source]
+        return ["pause the cluster first. Otherwise, restarting Patroni would also stop PostgreSQL. "
+                "Run `patronictl -c %s pause --wait`" % self.member.source]
 
     def check_witnesses(self):
         self.witnesses = Witnesses(self.member)
@@ -361,8 +363,8 @@ class Adoption:
             return []
         leader = self.keys["leader"].value if "leader" in self.keys else ""
         if has_primary_role(self.state) and leader not in ("", self.member.name):
-            return ["this member runs as a primary, but the leader at the witnesses is %s. Find out which one is "
-                    "the real primary" % leader]
+            return ["this member runs as a primary, but the leader key at the witnesses names %s. Find out which "
+                    "member is the real primary" % leader]
         if not has_primary_role(self.state) and not leader:
             return ["this member is a standby, and the witnesses have no leader key for its cluster. "
                     "Run the script on the primary first"]
@@ -492,7 +494,7 @@ class Adoption:
                 outcome = self.roll_back()
             except (Failure, OSError, subprocess.CalledProcessError) as err:
                 outcome = "THE ROLLBACK FAILED TOO: %s. Keep the cluster paused until Patroni runs again." % err
-        sys.exit("%s was not moved to the witnesses: %s.\n%s" % (self.member.name, cause, outcome))
+        sys.exit("%s was not moved to the witnesses. Cause: %s.\n%s" % (self.member.name, cause, outcome))
 
     def protect_clients(self, protections):
         for vip in self.virtual_ips if self.member.unit else []:
@@ -588,7 +590,8 @@ def parse_arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     add = parser.add_argument
     add("files", nargs="*", metavar="PATH", help="Patroni's configuration file or directory (default: detected)")
-    add("--check", action="store_true", help="only check whether this host can be moved; needs no pause")
+    add("--check", action="store_true",
+        help="only check whether this host can be moved, even if Patroni is not paused")
     add("--no-restart", action="store_true", help="only write the files, for hosts without systemd")
     add("--user", default="postgres", help="with --no-restart, the user of a stopped Patroni (default: postgres)")
     add("--ignore-reader", action="append", default=[], metavar="NAME",
@@ -625,7 +628,7 @@ def main():
         print("%s is configured for the witnesses. Restart Patroni now, and confirm the result with "
               "`witnessctl cluster show %s`." % (member.name, H["cluster"]))
     if watchdog:
-        print("The watchdog is verified and required: %s (%s), timeout %d s."
+        print("The watchdog is verified, and Patroni is configured to require it. Device: %s (%s), timeout %d s."
               % (watchdog.device.path, watchdog.device.identity, watchdog.timeout))
     enable_settings(member, adoption.witnesses, keys)
 

@@ -74,9 +74,10 @@ def reader_errors(member, ignored):
     readers = connected_readers(member)
     for name in TEMPLATE_PROGRAMS:
         for program in installed_programs(name):
-            readers[name] = ("%s (%s) may generate files from the old DCS, and would then remove all members from them"
-                             % (name, program.unit or "process %d" % program.pid))
-    return ["%s. The cluster's keys will expire there. Stop and disable this program until it can use the witnesses. "
+            readers[name] = ("%s (%s) may generate files from the old DCS. Without the cluster's keys, those files "
+                             "would list no members" % (name, program.unit or "process %d" % program.pid))
+    return ["%s. The cluster's keys will expire in the old DCS after Patroni has moved to the witnesses. "
+            "Stop and disable this program until it can use the witnesses. "
             "If it does not read the keys of %s, add --ignore-reader %s" % (text, H["cluster"], name)
             for name, text in sorted(readers.items()) if name not in ignored]
 
@@ -140,8 +141,9 @@ def vip_manager_errors(member, manager):
         cause = "%s cannot read the member's certificate. Run it as root or as %s" % (program.user, member.user)
     if not cause:
         return []
-    return ["vip-manager would remove the virtual IP %s, and cannot be moved to the witnesses: %s. To continue "
-            "anyway, add --ignore-reader vip-manager" % (manager.ip, cause)]
+    return ["vip-manager would remove the virtual IP %s after Patroni has left the old DCS. vip-manager cannot be "
+            "moved to the witnesses, because %s. To continue anyway, add --ignore-reader vip-manager"
+            % (manager.ip, cause)]
 
 
 def speaks_etcd3(executable):

@@ -110,8 +110,9 @@ def require_unused(device):
             continue
         if is_device and device_number(link) in device.numbers:
             pid = link.split("/")[2]
-            raise Unusable("%s is in use by %s (process %s). Stop that use; for systemd, set RuntimeWatchdogSec=0 in "
-                           "/etc/systemd/system.conf" % (device.path, read_attribute("/proc", pid, "comm"), pid))
+            raise Unusable("%s is in use by %s (process %s). Make that program release the watchdog. For systemd, "
+                           "set RuntimeWatchdogSec=0 in /etc/systemd/system.conf"
+                           % (device.path, read_attribute("/proc", pid, "comm"), pid))
     if read_attribute(device.state) == "active":
         raise Unusable("%s is already running. Find out what started it" % device.path)
 
@@ -128,7 +129,8 @@ def require_no_other_patroni(device, config_path, config):
             continue
         section = other.get("watchdog") or {}
         if is_other and not is_off(section) and device_number(section.get("device", "/dev/watchdog")) in device.numbers:
-            raise Unusable("the Patroni of %s also uses %s. Set `watchdog: {mode: off}` there" % (path, device.path))
+            raise Unusable("the Patroni that is configured in %s also uses %s. "
+                           "Set `watchdog: {mode: off}` in that file" % (path, device.path))
 
 
 def require_available_after_boot(device, unit):
@@ -144,7 +146,7 @@ def require_available_after_boot(device, unit):
     allowed = systemctl_show("DeviceAllow", unit)
     restricted = allowed or systemctl_show("DevicePolicy", unit) not in ("", "auto")
     if systemctl_show("PrivateDevices", unit) == "yes" or (restricted and device.path + " " not in allowed):
-        raise Unusable("the service %s may not open devices. Set PrivateDevices=no and `DeviceAllow=%s rw` "
+        raise Unusable("the service %s cannot open devices. Set PrivateDevices=no and `DeviceAllow=%s rw` "
                        "with `systemctl edit %s`" % (unit, device.path, unit))
 
 
@@ -233,8 +235,8 @@ def watchdog_timeout(section, settings):
         raise Unusable("safety_margin is %r. Set it to %d or more, or to -1" % (margin, MIN_SAFETY_MARGIN))
     timeout = ttl // 2 if margin == -1 else ttl - margin
     if timeout <= loop_wait:
-        raise Unusable("its timeout would be %d s, but Patroni feeds it only every %d s. Raise ttl or lower loop_wait"
-                       % (timeout, loop_wait))
+        raise Unusable("the watchdog's timeout would be %d s, but Patroni feeds it only every %d s. "
+                       "Raise ttl or lower loop_wait" % (timeout, loop_wait))
     return timeout, loop_wait
 
 
@@ -242,7 +244,7 @@ def verify_watchdog(member, settings, needed):
     """Returns the watchdog that Patroni can require, or raises Unusable. It changes no file."""
     section = dict(member.config.get("watchdog") or {})
     if is_off(section) and not needed:
-        raise Unusable("it is turned off in %s" % member.path)
+        raise Unusable("the watchdog is turned off in %s" % member.path)
     section["mode"] = "required"
     section.setdefault("device", "/dev/watchdog")
     section.setdefault("safety_margin", MIN_SAFETY_MARGIN)
@@ -263,7 +265,7 @@ def verify_watchdog(member, settings, needed):
     if member.unit:
         require_available_after_boot(device, member.unit)
     elif not can_write(member.user, path):
-        raise Unusable("%s may not open %s. Grant access with a udev rule, so that it survives a reboot"
+        raise Unusable("the user %s cannot open %s. Grant access with a udev rule, so that it survives a reboot"
                        % (member.user, path))
     probe_device(device, timeout, loop_wait)
     return Watchdog(section, device, timeout)

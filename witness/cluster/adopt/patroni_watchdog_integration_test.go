@@ -36,7 +36,7 @@ func TestWatchdogOnARealKernel(t *testing.T) {
 		"after a reboot":   "exit code 0",
 		"held":             "in use by python3",
 		"systemd":          "in use by systemd",
-		"sandbox":          "may not open devices",
+		"sandbox":          "cannot open devices",
 		"second Patroni":   "other.yml also uses",
 		"IPMI by default":  "uses a timeout of 10 s",
 		"IPMI":             "verified ipmi_watchdog 15",

@@ -144,7 +144,7 @@ func addConnectionFinding(eval *cluster.Evaluator) {
 			disconnected = append(disconnected, m.Name)
 		}
 	}
-	text := "connected: " + strings.Join(connected, ", ")
+	text := "connected: " + textutil.OrDefault(strings.Join(connected, ", "), "none")
 	if len(disconnected) > 0 {
 		text += "; not connected: " + strings.Join(disconnected, ", ")
 	}
@@ -181,10 +181,11 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected, but keeps the quorum device's vote until it is confirmed off. "+
-				"With the algorithm `%s`, the vote never expires if corosync's `wait_for_all` is on, which Quorate "+
-				"assumes. To let the vote move now, power off the node's host with `witnessctl fence off %s`. "+
-				"For future failures, set `wait_for_all: no` in Quorate, but only if corosync.conf has "+
-				"`wait_for_all: 0`",
+				"Quorate assumes that corosync's `wait_for_all` is on. With that setting and the algorithm `%s`, "+
+				"the vote never expires. "+
+				"To let the vote move now, power off the node's host with `witnessctl fence off %s`. "+
+				"To let the vote expire in future failures, set `wait_for_all: no` in Quorate. That is safe only if "+
+				"corosync.conf has `wait_for_all: 0`",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected from the witnesses "+
@@ -434,9 +435,9 @@ func checkTargetHasNoVote(c *cluster.Cluster, member string, nodeID uint32) (boo
 	text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 	switch {
 	case isProtected && hasVote:
-		text = fmt.Sprintf("powering off %[1]s could cause an outage of cluster %[3]s. "+
-			"That node is one of the active nodes (%[2]s) and may be running resources",
-			member, c.Primary, c.Name)
+		text = fmt.Sprintf("powering off %[1]s could cause an outage of cluster %[2]s. "+
+			"That node has the quorum device's vote and may be running resources",
+			member, c.Name)
 	case isProtected:
 		text = fmt.Sprintf("powering off %[1]s could leave cluster %[2]s without quorum. That node is in the "+
 			"partition that was chosen to keep running, and is waiting for the quorum device's vote",

@@ -151,8 +151,9 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("%[2]s may still be running, because SBD resets it only if it loses quorum. The "+
-			"witnesses can be sure of that loss only when the other partition (%[1]s) reports that it has quorum",
+		return 0, fmt.Errorf("%[2]s may still be running. SBD resets a node only if the node loses quorum. "+
+			"The witnesses cannot be sure that %[2]s has lost quorum until the other partition (%[1]s) reports "+
+			"that it has quorum",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.

@@ -52,8 +52,9 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
-			"no node of cluster %s would be able to take over. The qdevice heuristics fail on %s. Failing heuristics "+
-				"count against a node when the cluster splits. Current state: the quorum device votes for %s",
+			"no node of cluster %s would be able to take over. The qdevice heuristics fail on %s. If the cluster "+
+				"splits, the quorum device prefers nodes whose heuristics pass. "+
+				"Current state: the quorum device votes for %s",
 			c.Name, nodeNames(c.Spec, failing), c.Primary)
 		h.NextSteps = []api.Remedy{{
 			Text: "find out why the heuristics (the node's health checks) fail. They may reject a node that is in " +

@@ -116,9 +116,8 @@ func forecastScenario(
 	case c.Traits().SinglePrimary:
 		t = runTrial(v, c, scenario, c.Primary)
 	case len(votingNodes(c)) == 0:
-		f.Summary = "If a node failed now, the other nodes would have to reach quorum without the quorum device's " +
-			"vote. Currently, " +
-			current.Reason + "."
+		f.Summary = "If a node failed now, the others would have to reach quorum without the quorum device's vote. " +
+			"Status: " + current.Reason + "."
 	case current.Cause == health.CauseNoVote || current.Cause == health.CauseNoCandidate:
 		// The corosync nodes count the votes and run the service themselves, so a trial of the
 		// witnesses' decisions would not reveal these two problems.
@@ -274,7 +273,7 @@ func (t *trial) describeWait() string {
 	case t.rule == ruleFast:
 		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked
 	case !t.original.Traits().SinglePrimary:
-		return "Host " + t.host + " would be fenced before the vote moves" + unchecked
+		return "Host " + t.host + " would be fenced before the quorum device votes for the other nodes" + unchecked
 	case t.waitsForDeviceTest():
 		return "The failover would wait for " + lease + " to expire. The fence device of " + t.host +
 			" is untested, so fast failover cannot skip this wait"

@@ -116,8 +116,8 @@ func (leaseModel) checkRunsWithoutWitnesses(p *Predictor, f *cluster.Failure) er
 	switch status := lease.FailsafeStatusOf(p.cluster); {
 	case lease.IsMultiPrimary(p.cluster) && len(f.Hosts) > 0:
 		return fmt.Errorf("writes would stop. "+
-			"Host %s would be down, and the surviving database member needs the witnesses' permission to run "+
-			"alone", f.Hosts[0])
+			"Host %s would be down, and the remaining Galera node cannot run alone without the witnesses' "+
+			"permission", f.Hosts[0])
 	case p.cluster.Settings.Pause, lease.IsMultiPrimary(p.cluster):
 		return nil
 	case !status.Available:

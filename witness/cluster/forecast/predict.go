@@ -157,8 +157,8 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 	keepsName := (whenStale == "last-good" || whenStale == "fixed") && len(f.SurvivingWitnesses(p.view.Presence)) > 0
 	if c.Spec.Zone != "" && !keepsName {
 		return newEffect(OutcomeStops, CauseNoDNS,
-			"%s. The cluster would keep running, but clients would be unable to resolve its DNS name in zone %s. "+
-				"The witnesses need a quorum to answer for that name",
+			"%s. The cluster would keep running, but clients would be unable to resolve its DNS name. "+
+				"The witnesses serve that name (zone %s), and need a quorum to answer for it",
 			noQuorum, c.Spec.Zone)
 	}
 	return newEffect(OutcomeDegraded, CauseWitnessQuorum,

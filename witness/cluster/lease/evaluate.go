@@ -327,7 +327,7 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
 				Text: fmt.Sprintf("fencing %[1]s would cause an outage of another cluster. The host also runs the "+
-					"healthy primary of %[2]s, which must be able to fail over first. Problem to fix in %[2]s: %[3]s",
+					"healthy primary of %[2]s, which could not fail over. Fix this problem first: %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}

@@ -517,7 +517,8 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	if mustBeConnected && !isConnected {
 		return fmt.Errorf("%s has not reported to the witnesses, and may be running or have newer data. "+
 			"This is normal until the agents on all hosts have started. "+
-			"Only if you cannot start the agent of %[1]s, run `witnessctl fence off %[2]s`. "+
+			"Start the agent of %[1]s. Only if that is impossible, power its host off with "+
+			"`witnessctl fence off %[2]s`. "+
 			"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`",
 			otherSpec.Name, otherSpec.Host)
 	}
@@ -607,8 +608,8 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 			continue
 		}
 		if err := checkAllMembersReported(s, grouped, grouped.Spec.MemberOn(host).Name); err != nil {
-			return fmt.Errorf("the colocated cluster %s cannot promote its member on %s. That member is not "+
-				"eligible: %w",
+			return fmt.Errorf("the colocated cluster %s must have its primary on the same host, %s. "+
+				"The member of %[1]s on that host is not eligible: %[3]w",
 				grouped.Name, host, err)
 		}
 	}

@@ -43,7 +43,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return newHealth(health.CauseFencing, "%s, the host of primary %s, is being fenced",
 			c.PrimaryHost, c.Primary)
 	case to != "":
-		return newHealth(health.CauseSwitchover, "%s is switching over from %s to %s", c.Name, c.PrimaryHost, to)
+		return newHealth(health.CauseSwitchover, "%s is switching over from host %s to host %s",
+			c.Name, c.PrimaryHost, to)
 	case c.OverdueRenewal != nil:
 		return newHealth(health.CausePrimaryUnresponsive,
 			"primary %s may be down. Its lease is still valid, but its lease renewal is overdue (%s)", c.Primary,
@@ -78,7 +79,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	eligible, _ := findCandidates(s, c)
 	if !slices.ContainsFunc(eligible, func(member string) bool { return checkServiceReachable(c, member) == nil }) {
-		return newHealth(health.CausePrimaryUnhealthy, "a failover may not restore service: %s",
+		return newHealth(health.CausePrimaryUnhealthy, "a failover may not restore service. Reason: %s",
 			checkServiceReachable(c, eligible[0]))
 	}
 	return withApplyLag(s, c, v.NextFailureHealth(c))
@@ -118,8 +119,8 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	if c.Settings.Pause && len(allowed) == 0 {
 		return health.New(c.Name, health.CauseNoSuccessor, "",
-			"there is no primary, and no member can be promoted. Cluster %s. %s",
-			describeMaintenance(c), cluster.FormatIneligibleList(refused))
+			"%s has no primary, and no member can be promoted. %s. %s",
+			c.Name, describeMaintenance(c), cluster.FormatIneligibleList(refused))
 	}
 	eligible, _ := findCandidates(v.State, c)
 	promotable := allowed

@@ -218,7 +218,7 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Message)
 	}
 	env.submitRequest(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})
-	env.expectPrimary("db", "a", "switching over from a to c")
+	env.expectPrimary("db", "a", "switching over from host a to host c")
 }
 
 func TestANoFailoverReplicaThatIsAheadBlocksOnlyASynchronousFailover(t *testing.T) {

@@ -60,7 +60,7 @@ func checkInPrimaryComponent(c *cluster.Cluster, member string) error {
 			return err
 		}
 		return errors.New("its agent has not bootstrapped the Galera cluster yet. " +
-			"This member has the newest data, so it must start first")
+			"The agent must start this member before the other one, because this member has the newest data")
 	case !state.IsPrimary():
 		return errors.New("it is not in Galera's primary component")
 	case state == api.ComponentAlone && peer.liveComponent().State == api.ComponentAlone:

@@ -196,7 +196,7 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 		return nil
 	}
 	return entry.Refusedf(api.RuleLeaseDeferred, "the agent of %s cannot rejoin cluster %s yet. "+
-		"The witnesses still have its session from before the host rebooted, and that session must time out first. "+
+		"Its host appears to have rebooted, and the agent's previous registration must time out first. "+
 		"Try again shortly",
 		m.Member, m.Lease)
 }

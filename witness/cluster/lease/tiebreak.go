@@ -193,7 +193,7 @@ func checkPeerInactive(c *cluster.Cluster, replica *Replica) error {
 	case other.State.IsPrimary():
 		return fmt.Errorf("it has not rejoined %s in Galera's primary component yet", peer.Member)
 	case other.State != api.ComponentInactive || other.Answers != replica.Report.Component.Claim:
-		return fmt.Errorf("%s may be running or have newer data. That member has not reported the position at which "+
+		return fmt.Errorf("%s may be running or have newer data. %[1]s has not reported the position at which "+
 			"its database stopped",
 			peer.Member)
 	case other.Claim != "" && other.Claim == StateOf(c).Tiebreak.Claim:
@@ -222,8 +222,8 @@ func checkBootstrap(c *cluster.Cluster, replica *Replica) error {
 			own.History, own.Seqno, vote.History, vote.Seqno)
 	case own.Seqno == other.Seqno && vote.Owner == peer.Member:
 		// A bootstrap command of that member's previous agent may still be running.
-		return fmt.Errorf("%s may already be bootstrapping the Galera cluster. The witnesses allowed %[1]s to run "+
-			"alone, and keep that choice while both members have the same data", peer.Member)
+		return fmt.Errorf("%s may already be bootstrapping the Galera cluster. Both members have the same data, "+
+			"and the witnesses have already chosen %[1]s to run alone", peer.Member)
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 		advice = "Patroni is allowed to promote " + strings.Join(eligible, " or ") +
 			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
 	}
-	eval.Conclude("race.won", "%s has had no primary since %s lost that role. Details about %[2]s: %[3]s. %[4]s",
+	eval.Conclude("race.won", "%s still has no primary. The old primary was %s (%s). %s",
 		c.Name, c.LastPrimary, c.LastRelease.Describe(),
 		advice)
 	// DryRunEntry is set once this is in the log, so it is not recorded at every evaluation.
@@ -442,8 +442,8 @@ func waitsForReconnect(eval *cluster.Evaluator) bool {
 	eval.AddFinding(cluster.RuleSettle, health.Wait, fmt.Sprintf("time=%s", cluster.SettleTime(c.Settings)),
 		"fencing is delayed, so that the primary has a last chance to reconnect to the witnesses")
 	eval.Conclude(cluster.RuleSettle,
-		"the failover of %s is no longer blocked. Primary %s has %s to reconnect to the witnesses. "+
-			"Otherwise its host %s will be fenced",
+		"the failover of %s is no longer blocked, but waits briefly in case the primary is healthy. "+
+			"Primary %s has %s to reconnect to the witnesses. Otherwise its host %s will be fenced",
 		c.Name,
 		c.Primary, cluster.SettleTime(c.Settings), pending.Host)
 	recordBlockingRule(eval, cluster.RuleSettle)
@@ -467,7 +467,7 @@ func waitsForLeaseEnd(eval *cluster.Evaluator) bool {
 	eval.Conclude(finding.Rule,
 		"%s will not be fenced until the primary's lease TTL has run out. "+
 			"By then, Patroni should have stopped the primary on its own. "+
-			"An earlier failover would rely on fencing alone, but %s",
+			"Failing over sooner could be unsafe, because %s",
 		hostName, finding.Text)
 	return true
 }

@@ -46,7 +46,8 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 			"expires"
 	case StateOf(c).DemotionChange != nil:
 		status.Reason = fmt.Sprintf("%s may keep running after its lease expires. "+
-			"It has not yet confirmed the cluster's current settings and members by renewing its lease",
+			"It may not know the cluster's current settings and members yet. "+
+			"The witnesses can be sure only after further lease renewals",
 			c.Primary)
 	case StateOf(c).Failsafe && len(readKeys(s, c, "failsafe").Failsafe) < 2:
 		status.Reason = c.Primary + " may keep running in failsafe mode after its lease expires. " +

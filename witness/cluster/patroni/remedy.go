@@ -49,7 +49,8 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 			"", "witnessctl fence test "+hostName)
 	case "fence.rate":
 		builder.AddStep(fmt.Sprintf("%s was fenced repeatedly, so the fencing rate limit blocks another power-off. "+
-			"Find out why the host keeps failing. Then override the limit to power the host off:", hostName), "",
+			"Find out why the host keeps failing. To let the failover continue, override the limit and power the "+
+			"host off:", hostName), "",
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
 		builder.AddStep("find and stop whatever is overloading the witnesses. "+

@@ -79,8 +79,9 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
 			"The list of synchronous standbys in that key may be outdated"
 	case StateOf(c).CommitChange != nil:
-		status.Reason = "commits may not wait for a standby yet. The setting synchronous_commit has changed, and " +
-			c.Primary + " has not confirmed the change by renewing its lease"
+		status.Reason = "commits might still complete without a standby. synchronous_commit has changed, but " +
+			c.Primary + " may not have applied the change yet. " +
+			"The witnesses can be sure only after further lease renewals"
 	case !canPromoteAny(registry, c, keys.Sync.Standbys):
 		status.Reason = "none of the synchronous standbys is eligible for promotion at the moment"
 	default:

@@ -117,8 +117,8 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 		status.Reason = "the cluster is paused, and Patroni disarms its watchdog during a pause"
 	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
 		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. "+
-			"The member's role or watchdog settings have changed, and the witnesses wait for Patroni to confirm the "+
-			"change by renewing its lease",
+			"The member's role or watchdog settings have changed, and Patroni may not have applied the change yet. "+
+			"The witnesses can be sure only after further lease renewals",
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:

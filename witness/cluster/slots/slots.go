@@ -207,9 +207,9 @@ func checkPermanentCopy(name string, onReplica []api.ReportedSlot) error {
 }
 
 // errLeftOver follows the name of a slot that PostgreSQL never replaces with a synchronized copy.
-var errLeftOver = errors.New("is left over from when that member was primary. " +
-	"After a promotion, this outdated slot would send its consumer the same changes again. " +
-	"PostgreSQL cannot synchronize the slot until the outdated one is dropped")
+var errLeftOver = errors.New("is left over from when this replica was the primary. " +
+	"If the replica were promoted, this outdated slot would resend changes that its consumer already has. " +
+	"PostgreSQL cannot copy the current slot from the primary until the outdated slot is dropped")
 
 // CheckSyncedCopy returns an error unless a replica's slots include a copy of the named failover
 // slot from which logical replication could continue after a promotion. Failover slots exist in

@@ -134,7 +134,7 @@ func assessPower(h *fencing.Hardware) area {
 	case allGroupsOK && working >= 2:
 		out.setRedundancy(api.HardwareRedundant, "%s", count)
 	default:
-		out.setRedundancy(api.HardwareUnknown, "%s, but the BMC does not report whether they are redundant", count)
+		out.setRedundancy(api.HardwareUnknown, "%s, but the BMC does not report whether power is redundant", count)
 	}
 	return out
 }

@@ -59,8 +59,9 @@ func checkNotOtherHypervisor(cfg *witness.Config, device *host.Device, reported 
 	if !slices.ContainsFunc(cfg.Devices, isReported) {
 		return nil
 	}
-	return fmt.Errorf("the fence device of hypervisor %[1]s controls a machine called %[2]q, "+misnamedMarker+
-		". Correct the device's address. If it is the right machine with an outdated name, "+
+	return fmt.Errorf("the device controls a machine called %[2]q, "+misnamedMarker+
+		". The device should control hypervisor %[1]s, so correct its address. "+
+		"If it is the right machine with an outdated name, "+
 		"set `hostname: %[2]s` for the device in Quorate",
 		device.Hypervisor, reported)
 }

@@ -61,7 +61,7 @@ func (g *hypervisorGuard) powerOff(ctx context.Context, opened fencing.Host) fen
 	res := fencing.Off(ctx, opened, g.fencer.Timing)
 	if g.isObsolete && res.Outcome != fencing.Confirmed {
 		res.Reason = g.spec.Name + " was confirmed off separately in the meantime, so this attempt was abandoned. " +
-			"The attempt's own result no longer applies. It was: " + res.Reason
+			"For reference only, the abandoned attempt had reported: " + res.Reason
 	}
 	return res
 }
@@ -115,8 +115,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("the virtualization platform did not give the required confirmation. It must report "+
-			"that hypervisor %s is unreachable, and that the VM %s can run nowhere else",
+		return fmt.Errorf("the virtualization platform has not confirmed that the VM is on a failed hypervisor. "+
+			"The platform must report that hypervisor %s is unreachable, and that the VM %s can run nowhere else",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",

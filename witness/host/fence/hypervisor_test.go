@@ -203,7 +203,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 		{"the platform restarts the VM elsewhere", func(_ *testing.T, p *platform) {
 			p.crash("kvm1")
 			p.afterPowerOff = func() { p.locations["h1"] = "kvm3" }
-		}, "kvm1 off", "reports off, but the power-off is not confirmed"},
+		}, "kvm1 off", "reports off, but the host is not confirmed off"},
 		{"only the management service is down", func(_ *testing.T, p *platform) {
 			p.unreachable["kvm1"] = true
 		}, "", "hypervisor kvm1 still runs h1"},

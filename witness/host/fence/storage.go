@@ -39,7 +39,7 @@ func describeSkippedStorage(cfg *witness.Config, action *cluster.Action) string 
 		return ""
 	case action.Request != 0:
 		return " This attempt did not block the host's access to Ceph. To block that access, " +
-			"repeat the command with `--allow-storage`. Blocking works only if the host runs no active primary."
+			"repeat the command with `--allow-storage`. Quorate does not block a host with an active primary."
 	}
 	return " Quorate will block the host's access to Ceph once every primary on the host has lost its lease."
 }

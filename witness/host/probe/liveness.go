@@ -68,7 +68,7 @@ func (l *LivenessProber) SignOfLifeSince(
 			return
 		}
 		if sign != "" {
-			sign = host + " still responds to " + l.Node.Name() + " by " + sign
+			sign = host + " still responds to witness " + l.Node.Name() + " by " + sign
 		}
 		signs <- sign
 	})
@@ -80,7 +80,7 @@ func (l *LivenessProber) SignOfLifeSince(
 			}
 			sign := ""
 			if err == nil && json.Unmarshal(raw, &sign) == nil && sign != "" {
-				sign = host + " still responds to " + w + " by " + sign
+				sign = host + " still responds to witness " + w + " by " + sign
 			}
 			signs <- sign
 		})
@@ -153,7 +153,7 @@ func (l *LivenessProber) findSignOfLife(ctx context.Context, host string, after 
 				}
 			}
 			if l.Renewals.lastRenewal(host).at.After(after) {
-				reportSign("keeping a cluster member's lease alive")
+				reportSign("renewing a lease")
 			}
 			retry.Sleep(ctx, socketPollInterval)
 			if ctx.Err() != nil {

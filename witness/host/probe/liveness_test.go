@@ -80,7 +80,7 @@ func TestActiveConnectionIsASignOfLife(t *testing.T) {
 	})
 	sign := w1.SignOfLifeSince(t.Context(), "h1", asked, 10*time.Second)
 	stopSending()
-	if !strings.Contains(sign, "responds to w2 by sending packets from its address 127.0.0.7") {
+	if !strings.Contains(sign, "responds to witness w2 by sending packets from its address 127.0.0.7") {
 		t.Fatalf("after a request on an open connection: %q", sign)
 	}
 	_ = client.Close()

@@ -78,8 +78,12 @@ func parseSyntax(text string) (Window, error) {
 			part, parse = "days", w.parseDays
 		}
 		if seen[part] {
-			problems = append(problems, fmt.Sprintf("cannot add %[1]q to this time window, because the window "+
-				"already specifies its %[2]s. Use two separate time windows", field, part))
+			advice := "Use two separate time windows"
+			if part == "days" { // An abbreviation such as CET also counts as days.
+				advice = "Write days as one list, such as Sat,Sun, and a time zone as a name such as Europe/Dublin"
+			}
+			problems = append(problems, fmt.Sprintf("cannot add %q to this time window, because the window "+
+				"already specifies its %s. %s", field, part, advice))
 		} else if err := parse(field); err != nil {
 			problems = append(problems, fmt.Sprintf("%q is not %s", field, err))
 		}

@@ -147,7 +147,7 @@ func (s *Step) runOnInstance(
 	host, _, _ := net.SplitHostPort(address)
 	owner := s.MemberAt(host, "")
 	if owner.Fenced {
-		return "was skipped, because " + owner.Host + " is fenced", nil
+		return "was skipped, because its host " + owner.Host + " is fenced", nil
 	}
 	hasFailed := s.IsUnplanned() && owner.Member != "" && owner.Member == s.PreviousPrimary
 	if !hasFailed {

@@ -133,7 +133,8 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 		for _, m := range c.Spec.Members {
 			if v.DrillState.clusters.Host(m.Host).IsBlocklisted() {
 				return entry.Refusedf(RuleUnhealthy, "a drill cannot start while host %s may be on the Ceph "+
-					"blocklist. Reboot the host, and run `witnessctl fence unblock %[1]s`", m.Host)
+					"blocklist. To restore its storage access, reboot the host and then run `witnessctl fence "+
+					"unblock %[1]s`", m.Host)
 			}
 			if v.DrillState.clusters.Host(m.Host).Fenced {
 				return entry.Refusedf(RuleUnhealthy, "a drill requires all hosts to be on, "+
@@ -166,7 +167,7 @@ func (v View) chooseSubject(spec *Spec) (string, *entry.Error) {
 			}
 		}
 	case KindWitnessLoss:
-		refusal = fmt.Sprintf("%s is not a voting witness", spec.Witness)
+		refusal = fmt.Sprintf("the drill cannot take %s offline, because it is not a voting witness", spec.Witness)
 		for _, name := range slices.Sorted(slices.Values(v.Voters)) {
 			if spec.Witness != "" && spec.Witness != name {
 				continue

@@ -106,8 +106,8 @@ func (v View) checkOccurrence(spec *Spec) (cmd entry.Command, ready bool) {
 	case now > occurrence.Until && occurrence.BlockedReason != "":
 		return v.buildSchedule(spec, occurrence, occurrence.Due, Refused, occurrence.BlockedReason), false
 	case now > occurrence.Until:
-		return v.buildSchedule(spec, occurrence, occurrence.Due, Missed, "the witnesses had no Raft leader, "+
-			"so the drill could not be announced or started before "+formatWallTime(occurrence.Until)), false
+		return v.buildSchedule(spec, occurrence, occurrence.Due, Missed, "the drill could not be announced or "+
+			"started before "+formatWallTime(occurrence.Until)+". The witnesses had no Raft leader"), false
 	case configChanged && now < occurrence.From && !v.canKeepAnnouncedTime(spec, occurrence):
 		return v.buildSchedule(spec, occurrence, min(occurrence.Due, now+2*interval), "", ""), false
 	case leadTime > 0 && occurrence.AnnouncedAt == 0 && now >= occurrence.From-leadTime.Milliseconds():

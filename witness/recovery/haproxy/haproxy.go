@@ -155,9 +155,9 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "some clients could stay connected to the former primary. Whenever HAProxy is " +
-	"reloaded, its open sessions stay in the old process. Quorate cannot close those through the stats " +
-	"socket. Under `endpoints` in Quorate's configuration, set `address` to HAProxy's master CLI. If " +
+const oldSessionsWarning = "some clients could stay connected to the former primary. Whenever HAProxy is reloaded, " +
+	"its open sessions stay in the old process. Quorate can close those through HAProxy's master CLI, but not " +
+	"through the stats socket. Under `endpoints` in Quorate's configuration, set `address` to the master CLI. If " +
 	"HAProxy forwards to PgBouncer, adding a pgbouncer endpoint also solves this. See " +
 	"docs/guides/connection-draining.md"
 
@@ -193,9 +193,9 @@ func (j *job) checkReachable(ctx context.Context, servers []server, member strin
 			return err
 		}
 		if status = strings.TrimPrefix(status, "* "); slices.Contains(connectionErrors, status) {
-			return fmt.Errorf("HAProxy cannot send clients to %[1]s, because its health check cannot connect (%[2]s). "+
-				"Check the port and the TLS settings of the HAProxy server %[3]s, "+
-				"and any firewall between HAProxy and %[1]s", member, status, s)
+			return fmt.Errorf("HAProxy cannot send clients to %[1]s. The health check cannot connect to that member "+
+				"(%[2]s). Check the port and the TLS settings of the HAProxy server %[3]s, and any firewall between "+
+				"HAProxy and %[1]s", member, status, s)
 		}
 	}
 	return nil
@@ -219,9 +219,9 @@ func (j *job) checkServer(s server) error {
 			"Run `set server %[1]s state ready` on HAProxy's stats socket", s))
 	case s.usable && j.isNonPrimary(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
-		return fmt.Errorf("server %s is up in HAProxy, but %s is not the primary. "+
-			"HAProxy could send writes to a replica. Configure a health check that passes only on the primary, "+
-			"for example with `option httpchk GET /primary`", s, member)
+		return fmt.Errorf("HAProxy could send writes to a replica. Its server %s is up, but leads to member %s, "+
+			"which is not the primary. Configure a health check that passes only on the primary, for example with "+
+			"`option httpchk GET /primary`", s, member)
 	}
 	return nil
 }
@@ -235,11 +235,10 @@ func (j *job) checkBackend(backend string, servers []server) error {
 	// Without a server for the primary, the driver could not end the sessions on it.
 	for _, m := range []recovery.MemberLocation{j.step.Target, j.step.Primary} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
-			return drain.PermanentError(fmt.Sprintf("no server in backend %s has the address %s or the name %s. "+
-				"A drain requires one backend with a server for each member (see "+
-				"docs/guides/connection-draining.md). "+
-				"If HAProxy uses a different address for this member, "+
-				"add that address to the definition of host %s in the Quorate configuration",
+			return drain.PermanentError(fmt.Sprintf("backend %[1]s has no server for member %[3]s. None of its "+
+				"servers has the address %[2]s or the name %[3]s. A drain requires one backend with a server for "+
+				"each member (see docs/guides/connection-draining.md). If HAProxy reaches %[3]s at a different "+
+				"address, add that address to the member's host %[4]s in the Quorate configuration",
 				backend, m.Address, m.Member, m.Host))
 		}
 	}

@@ -125,8 +125,8 @@ func (in *instance) discoverProcesses(ctx context.Context, maxAge time.Duration,
 		}
 		logins += size
 		if logins > maxLogins {
-			return drain.PermanentError("cannot find all PgBouncer processes at this address, so some might not be " +
-				"paused. If the endpoint's `address` is a load balancer, set it to PgBouncer itself")
+			return drain.PermanentError("some PgBouncer processes might not be paused. Quorate cannot find all " +
+				"processes at this address. If the endpoint's `address` is a load balancer, set it to PgBouncer itself")
 		}
 		if err := in.addSessions(ctx, size, spares); err != nil {
 			return err
@@ -190,5 +190,5 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 	return cmp.Or(errs...)
 }
 
-const errUnlisted = drain.PermanentError("cannot pause all PgBouncer processes, because Quorate cannot tell them " +
-	"apart. Use PgBouncer 1.18 or later, with no NAT between the witnesses and PgBouncer")
+const errUnlisted = drain.PermanentError("cannot pause all PgBouncer processes. Quorate cannot tell them apart. Use " +
+	"PgBouncer 1.18 or later, with no NAT between the witnesses and PgBouncer")

@@ -240,8 +240,8 @@ func (j *job) confirmDatabases(ctx context.Context, databases []row) (string, er
 	for _, err := range j.confirmInParallel(ctx, databases) {
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
-			text = fmt.Sprintf("has resumed its clients. Their route is unconfirmed, because %v. "+
-				"Connect through PgBouncer to check that clients reach the primary %s",
+			text = fmt.Sprintf("has resumed its clients. Quorate could not confirm which server they reach, because "+
+				"%v. Connect through PgBouncer to check that clients reach the primary %s",
 				err, j.step.Primary.Member)
 			continue
 		}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // timelineEnd is one line of a PostgreSQL timeline history file: a timeline, and the WAL position
@@ -77,8 +79,9 @@ func checkNotDiverged(s, primary *server) error {
 	}
 	extraBytes := max(replayed.Position, at.Position) - at.Position
 	return fmt.Errorf("it diverged from %s at WAL position %s on timeline %d. "+
-		"It went on to position %[5]s on timeline %[6]d, with %[4]d bytes of WAL that %[1]s lacks",
-		primary.Member, formatLSN(at.Position), at.Timeline, extraBytes, formatLSN(replayed.Position), s.Timeline)
+		"It went on to position %[5]s on timeline %[6]d, with %[4]s of WAL that %[1]s lacks",
+		primary.Member, formatLSN(at.Position), at.Timeline, textutil.FormatCount(extraBytes, "byte"),
+		formatLSN(replayed.Position), s.Timeline)
 }
 
 // hasJustFollowed reports whether a standby only appears to have diverged at branch. A standby that

@@ -51,7 +51,7 @@ func TestFork(t *testing.T) {
 		},
 		{
 			server{Timeline: 3, History: timeline2History, Replayed: 0x101},
-			"position 0/100 on timeline 1. It went on to position 0/101 on timeline 3, with 1 bytes",
+			"position 0/100 on timeline 1. It went on to position 0/101 on timeline 3, with 1 byte of",
 		},
 		{
 			server{Timeline: 4, History: timeline3History + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20},

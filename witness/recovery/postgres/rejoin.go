@@ -78,8 +78,9 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	for _, name := range textutil.SortedKeys(pending) {
 		advice := "Check that Patroni is running on that member, and read its log"
 		if divergences[name] != nil {
-			advice = fmt.Sprintf("Save any data that exists only on this member. Then run `patronictl -c "+
-				"/etc/patroni/config.yml reinit %s %s`", j.client.Cluster, name)
+			advice = fmt.Sprintf("The member must be reinitialized, which erases its data directory. First save any "+
+				"data that exists only on this member. Then run `patronictl -c /etc/patroni/config.yml reinit %s "+
+				"%s`", j.client.Cluster, name)
 		}
 		j.addSummaryFinding(ruleRejoin, health.No, "%s has not rejoined: %s. %s", name, pending[name], advice)
 	}
@@ -97,7 +98,7 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 // delay only needs to have received newer WAL.
 func checkRejoined(s, primary *server) error {
 	if s.Err != nil {
-		return errors.New("it is not responding (" + s.Err.Error() + ")")
+		return errors.New("it is not responding. Error: " + s.Err.Error())
 	}
 	if err := checkNotDiverged(s, primary); err != nil {
 		return err

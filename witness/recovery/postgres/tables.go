@@ -166,8 +166,8 @@ func (j *job) compareWithStandby(
 		if err != nil || rereadErr != nil {
 			cause = "a query for the comparison with a replica failed. Check that both servers respond"
 		}
-		j.addFinding(ruleTables, health.Wait, "table %s was not verified. It had %s on the primary, but %s",
-			first.Name, formatTableStats(first), cause)
+		j.addFinding(ruleTables, health.Wait, "table %s was not verified, because %s. On the primary, the table had %s",
+			first.Name, cause, formatTableStats(first))
 		return
 	}
 	j.addFinding(ruleTables, health.No,

@@ -176,14 +176,14 @@ func (p *page) addObjectives(r *Report) {
 }
 
 // compareWithObjective describes a measured value and how it compares with an objective.
-func compareWithObjective(measured, objective time.Duration, isMissed, isMet bool) string {
+func compareWithObjective(measured string, objective time.Duration, isMissed, isMet bool) string {
 	switch {
 	case isMissed:
-		return formatDuration(measured) + ", EXCEEDS the objective of " + formatDuration(objective)
+		return measured + ", EXCEEDS the objective of " + formatDuration(objective)
 	case isMet:
-		return formatDuration(measured) + ", within the objective of " + formatDuration(objective)
+		return measured + ", within the objective of " + formatDuration(objective)
 	}
-	return formatDuration(measured) + ", NOT CONFIRMED to be within the objective of " + formatDuration(objective)
+	return measured + ", NOT CONFIRMED to be within the objective of " + formatDuration(objective)
 }
 
 // describeRecoveryTime formats a measured recovery time, and compares it with rto unless that is 0.
@@ -191,7 +191,7 @@ func compareWithObjective(measured, objective time.Duration, isMissed, isMet boo
 func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
 	text := formatDuration(m.RecoveryTime)
 	if rto > 0 {
-		text = compareWithObjective(m.RecoveryTime, rto, m.RecoveryTime > rto, m.Caveat == "")
+		text = compareWithObjective(text, rto, m.RecoveryTime > rto, m.Caveat == "")
 	}
 	if m.Caveat != "" {
 		return "at least " + text + ". The outage may have been longer, because " + m.Caveat
@@ -206,14 +206,14 @@ func describeDataLoss(loss *recovery.Loss, rpo *time.Duration) string {
 		return "not measured"
 	}
 	text := formatDuration(loss.Time)
-	if rpo != nil {
-		text = compareWithObjective(loss.Time, *rpo, loss.Exceeds(*rpo), loss.Within(*rpo))
-	}
 	if loss.IsLowerBound {
 		text = "at least " + text
 		if loss.UpperBound > 0 {
-			text += ", at most " + formatDuration(loss.UpperBound)
+			text += " and at most " + formatDuration(loss.UpperBound)
 		}
+	}
+	if rpo != nil {
+		text = compareWithObjective(text, *rpo, loss.Exceeds(*rpo), loss.Within(*rpo))
 	}
 	text += "; " + textutil.FormatCount(int(loss.Transactions), "test transaction") + " lost"
 	if loss.InDoubt > 0 {

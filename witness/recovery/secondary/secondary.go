@@ -114,5 +114,5 @@ func (c Check) queryTTL(ctx context.Context, address string) (uint32, error) {
 			return response.Answer[0].Header().Ttl, nil
 		}
 	}
-	return 0, errors.New("no authoritative response for " + c.Name)
+	return 0, errors.New("no authoritative response for " + strings.TrimSuffix(c.Name, "."))
 }

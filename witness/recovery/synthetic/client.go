@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -280,7 +281,7 @@ func (c *Client) primaryDNSName() string {
 
 // DescribeTarget returns the address or name to which attempts go, for use in messages.
 func (c *Client) DescribeTarget() string {
-	name := c.primaryDNSName()
+	name := strings.TrimSuffix(c.primaryDNSName(), ".")
 	return cmp.Or(c.Address, name, "the primary of "+c.Cluster)
 }
 

@@ -32,15 +32,16 @@ func (o *Outage) Describe() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.IsLowerBound:
-		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost "+
-			"(the test counter on the new primary is %d)",
+		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost (the new primary has the "+
+			"test transactions up to number %d)",
 			o.Witness, l.Survived)
 	case l.Transactions == 0:
-		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)",
+		text += fmt.Sprintf(". No acknowledged write was lost (the new primary has test transaction %d, which "+
+			"witness %s wrote)",
 			l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf(". Lost %s written by %s over %s. Assume that application writes from that period "+
-			"were lost too",
+		text += fmt.Sprintf(". The new primary lacks %s, which witness %s wrote over a period of %s. Assume that "+
+			"application writes from that period were lost too",
 			textutil.FormatCount(int(l.Transactions), "test transaction"), o.Witness, FormatSeconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
 			text += fmt.Sprintf(". Across all clients, the loss is at least %d bytes of WAL and "+
@@ -65,7 +66,8 @@ func (o *Outage) Describe() string {
 		}
 	}
 	if o.Loss.Transactions > 0 {
-		text += fmt.Sprintf(". The test counter had reached %d on the old primary, but only %d on the new primary",
+		text += fmt.Sprintf(". The numbered test transactions had reached %d on the old primary, but only %d on the "+
+			"new primary",
 			o.Loss.Confirmed, o.Loss.Survived)
 	}
 	return text
@@ -126,8 +128,8 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("The new primary lacks %s that a synchronous standby had acknowledged. "+
-			"The wrong replica was promoted. Preserve the data of that standby too",
+		explanation = fmt.Sprintf("The new primary lacks %s that a synchronous standby had acknowledged. The wrong "+
+			"replica was promoted. Also preserve the data of the synchronous standby",
 			textutil.FormatCount(int(o.LostSynchronous), "test transaction"))
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned

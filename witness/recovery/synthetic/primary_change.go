@@ -142,7 +142,7 @@ func (c *Client) WaitReady(ctx context.Context, input recovery.StepInput) health
 			return health.Finding{
 				Rule:    RuleClient,
 				Verdict: health.Yes,
-				Text: fmt.Sprintf("Quorate's test client on %s can use %s to measure the RTO and RPO",
+				Text: fmt.Sprintf("Quorate's test client on %s can measure the RTO and RPO. It connects to %s",
 					c.Node.Name(), c.DescribeTarget()),
 			}
 		}
@@ -236,7 +236,8 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			if cause == nil {
 				cause = ctx.Err()
 			}
-			return outage, fmt.Errorf("%w through %s. Run `witnessctl status` to check the primary. Last error: %v",
+			return outage, fmt.Errorf("%w. Quorate's test client connects to %s. Run `witnessctl status` to check "+
+				"the primary. Last error: %v",
 				err, c.DescribeTarget(), cause)
 		}
 	}

@@ -56,7 +56,8 @@ func (c *session) addSubscriptions(reply string, list *[]string, names []string)
 	for _, name := range names {
 		if !slices.Contains(*list, name) {
 			if len(name) > maxChannelBytes || c.countSubscriptions() == maxSubscriptions {
-				c.out.addError(fmt.Sprintf("ERR a connection can have at most %d subscriptions of %d bytes each",
+				c.out.addError(fmt.Sprintf("ERR a connection can have at most %d subscriptions. Each channel name "+
+					"can have at most %d bytes",
 					maxSubscriptions, maxChannelBytes))
 				return
 			}

@@ -76,7 +76,7 @@ func (a *Analysis) restrictFindings(findings []finding, visible map[string]bool,
 			f = finding{
 				kind:      f.kind,
 				subject:   "hidden",
-				text:      "A component may put {services} at risk, but you have no permission to view it.",
+				text:      "A component that you have no permission to view may put {services} at risk.",
 				remedy:    "Ask a user who can view all clusters to run `witnessctl risk`.",
 				cluster:   f.cluster,
 				services:  f.services,

@@ -184,8 +184,8 @@ func describeStop(c *usedCluster, f *failure) finding {
 		}
 	case f.Cause == forecast.CauseNoStandby:
 		out.kind = KindNoStandby
-		effect = "would stop {services}, because {clusters} cannot commit without a synchronous standby"
-		out.remedy = "Add a standby that survives this failure, or turn off synchronous_mode_strict."
+		effect = "would block commits on {clusters}, and therefore stop {services}"
+		out.remedy = "Add a synchronous standby that survives this failure, or turn off synchronous_mode_strict."
 	default:
 		out.kind = KindNoFailover
 		effect = "would stop {services}, because {clusters} cannot fail over"

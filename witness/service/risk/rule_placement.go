@@ -165,10 +165,10 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
-				"Commits on {clusters} wait %s for a round trip from %s to %s, which is too slow for {services}.",
-				a.roundTrips[link].Round(time.Millisecond), link[0], link[1])
-			f.detail = fmt.Sprintf("%s: the synchronous standby is on %s, and `max_commit_delay` is %s",
-				c.Name, standby, limit)
+				"Commits on {clusters} wait %s for a synchronous standby, which is too slow for {services}.",
+				a.roundTrips[link].Round(time.Millisecond))
+			f.detail = fmt.Sprintf("%s: the synchronous standby is on host %s. The round trip between sites %s and "+
+				"%s exceeds the `max_commit_delay` of %s", c.Name, standby, link[0], link[1], limit)
 			f.remedy = "Move the synchronous standby to a nearer site, or raise the tier's `max_commit_delay`."
 			a.addRisk(f)
 		} else if len(unmeasured) > 0 && a.awaitedStandby(c, append(slow, unmeasured...)) != "" {

@@ -35,7 +35,14 @@ func (a *analyzer) assessStorage(t *service.ThirdParty, storage *whatif.Storage)
 	if storage.State != api.StorageUnknown && storage.State != api.StorageHealthy {
 		f := base
 		f.kind = KindDegradedStorage
-		f.text = "Storage " + t.Name + " has the state " + storage.State + ", which puts {services} at risk."
+		problem := "is " + storage.State
+		switch storage.State {
+		case api.StorageSuspect:
+			problem = "may be down"
+		case api.StorageSplitBrain:
+			problem = "has files in split-brain"
+		}
+		f.text = "Storage " + t.Name + " " + problem + ", which puts {services} at risk."
 		f.detail = storage.Text
 		f.remedy = "Repair the storage, and wait until all copies are current."
 		a.addRisk(f)

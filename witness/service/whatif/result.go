@@ -117,7 +117,7 @@ func (r *Result) summarize() string {
 	}{
 		{forecast.OutcomeStops, "would stop"},
 		{forecast.OutcomeAlreadyDown, "would stay down"},
-		{forecast.OutcomeUnknown, "would have an unknown outcome"},
+		{forecast.OutcomeUnknown, "cannot be assessed"},
 		{forecast.OutcomeFailsOver, "would fail over"},
 		{forecast.OutcomePauses, "would pause"},
 		{forecast.OutcomeDegraded, "would be degraded"},

@@ -116,7 +116,7 @@ func longestTTL(s *witness.State, zone string) (time.Duration, error) {
 	at := slices.IndexFunc(view.Zones, func(z dnsfailover.Zone) bool { return dns.CanonicalName(z.Name) == zone })
 	if at < 0 {
 		return 0, errors.Join(fmt.Errorf("the DNSSEC change is on hold because zone %s is not loaded. "+
-			"Check the log of this witness for errors about the zone", zone), err)
+			"Check the log of this witness for errors about the zone", strings.TrimSuffix(zone, ".")), err)
 	}
 	out := max(view.Zones[at].TTL, view.Zones[at].NSTTL)
 	for set := range view.Zones[at].RRsets() {

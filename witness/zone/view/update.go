@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/dnsfailover"
 	"github.com/quorate/quorate/witness"
@@ -54,7 +55,7 @@ func (c *UpdateConfig) ServerConfig(
 		if len(zones) > 0 && !slices.Contains(zones, absoluteName(c.Zone)) {
 			return 0, fmt.Errorf(
 				"%w: TSIG key %s is not allowed to update zone %s. See the key's `zones` in witnessd.yaml",
-				dnsfailover.ErrRefused, c.KeyName, c.Zone,
+				dnsfailover.ErrRefused, strings.TrimSuffix(c.KeyName, "."), strings.TrimSuffix(c.Zone, "."),
 			)
 		}
 		return writer.Write(ctx, c)

@@ -64,7 +64,7 @@ func (w *Writer) Write(ctx context.Context, update dnsfailover.Update) (index ui
 	case z == nil:
 		return 0, fmt.Errorf("%w: zone %s is generated automatically by the witnesses, and does not accept "+
 			"dynamic DNS updates",
-			dnsfailover.ErrRefused, update.Zone)
+			dnsfailover.ErrRefused, strings.TrimSuffix(update.Zone, "."))
 	}
 	configured, dynamic := parseCompatibleRecords(z, s.DynamicRecordsText(update.Zone))
 	dynamic = dropReservedNames(s.Config, z, dynamic)

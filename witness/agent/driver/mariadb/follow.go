@@ -105,7 +105,8 @@ func (s *server) checkCanFollow(ctx context.Context, st serverState, saved saved
 	reason, err := s.findBinlogGap(ctx, st, saved)
 	if reason != "" && s.binlogFilter(ctx, st) == "" {
 		return s.recordFollowError(
-			"This member's data cannot be compared with the primary's because " + reason + rebuildAdvice,
+			"This member cannot replicate, because its data cannot be compared with the primary's. " +
+				"On this member, " + reason + rebuildAdvice,
 		)
 	}
 	return err
@@ -279,9 +280,9 @@ func (s *server) recordDivergence(
 		readCommand += "--start-position=" + from + " "
 	}
 	readCommand += st.vars["log_bin_basename"] + ".*[0-9]"
-	problem := fmt.Sprintf("This member has %s that the primary %s lacks, so it cannot replicate. Save those "+
-		"transactions with `%s`%s",
-		lost, holder.Member, readCommand, rebuildAdvice)
+	problem := fmt.Sprintf("This member cannot replicate, because it has transactions that the primary %s lacks. "+
+		"Save %s with `%s`%s",
+		holder.Member, lost, readCommand, rebuildAdvice)
 	return truncateForReport(fmt.Sprintf("%s (`%s`)", lost, readCommand)), s.recordFollowError(problem)
 }
 

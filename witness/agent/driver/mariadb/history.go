@@ -184,7 +184,8 @@ func (s *server) checkAllWritesLogged(ctx context.Context, st serverState, saved
 		advice = "Remove the option that filters the binary log, restart the server and then rebuild every replica"
 	}
 	return statusError(
-		"The replicas may lack writes because " + reason + ". " + advice + " (see docs/guides/mariadb.md)",
+		"The replicas may lack writes that this server has. On this server, " + reason + ". " + advice +
+			" (see docs/guides/mariadb.md)",
 	)
 }
 
@@ -352,9 +353,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot query %s to check whether it has been rebuilt. Make sure that the agent "+
-				"can connect to that replica. Every replica must be rebuilt once from a new backup, because the "+
-				"primary's binary log has a gap. The query failed with: %w", peer.Member, err)
+			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. The primary's binary "+
+				"log has a gap, so every replica must be rebuilt once from a new backup. Make sure that the agent "+
+				"can connect to the replica. The query failed with: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

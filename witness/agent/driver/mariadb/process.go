@@ -194,7 +194,7 @@ func (s *server) Start(ctx context.Context) error {
 		return pingErr == nil || isRefusal(pingErr), nil
 	})
 	if err != nil {
-		return fmt.Errorf("the server did not start: %w. Check the server's error log. "+
+		return fmt.Errorf("the server did not become ready (%w). Check the server's error log. "+
 			"The last connection attempt returned: %w", err, pingErr)
 	}
 	s.blockClientsUnlessPrimary(ctx)

@@ -60,7 +60,7 @@ func checkNoSkippedChanges(st serverState, saved savedState) error {
 	}
 	switch {
 	case skipped != "" && filter != "":
-		return statusError(skipped + ". Remove the setting " + filter + " first" + rebuildAdvice)
+		return statusError(skipped + ". Remove the setting " + filter + " before any repair" + rebuildAdvice)
 	case skipped != "":
 		return statusError(skipped + rebuildAdvice)
 	case filter != "":

@@ -60,7 +60,7 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 		s.recordUpstream(st.runID(), st.configuredSource(), false)
 		return "", nil
 	case err != nil:
-		return "", fmt.Errorf("the agent cannot query the primary %s: %w", holder.Member, err)
+		return "", fmt.Errorf("the agent cannot query the primary %s. Details: %w", holder.Member, err)
 	case st.isLoading():
 		return "", errors.New("the server is loading its data")
 	case !primary.state.isPrimary():
@@ -112,10 +112,10 @@ func (s *server) switchSource(
 	if lost != "" && !s.DiscardDivergedData {
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("this member may have writes that the primary %s lacks. Replication would erase "+
-				"them, so it starts only after the agent has saved a snapshot. If this persists, find out why the "+
-				"snapshot is not saved. To skip it and lose those writes, set `discard_diverged_data: true` in "+
-				"agent.yaml. Snapshot status: %w",
+			return "", fmt.Errorf("replication cannot start until the agent has saved a snapshot of this member's "+
+				"data. This member may have writes that the primary %s lacks, and replication would erase them. "+
+				"If this persists, find out why the snapshot is not saved. To skip the snapshot and lose those "+
+				"writes, set `discard_diverged_data: true` in agent.yaml. Snapshot status: %w",
 				holder.Member, err)
 		}
 		lost += ". The member's previous data is saved in " + file
@@ -311,7 +311,7 @@ func (st serverState) describeLoss(primary serverState, holder driver.Holder) st
 	case primaryHasAll && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("%sall keys or none, because the agent cannot compare that data with the primary %s",
+		return fmt.Sprintf("%sany key, because the agent cannot tell which writes reached the primary %s",
 			api.PossibleLossPrefix, holder.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s (exactly %d bytes)", split, current.offset-min(current.offset, common.offset))

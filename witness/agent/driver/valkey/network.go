@@ -85,7 +85,7 @@ func (st serverState) tlsConfig() (*tls.Config, error) {
 	certificate, err := tls.LoadX509KeyPair(st.resolvePath(certFile), st.resolvePath(keyFile))
 	if err != nil {
 		return nil, fmt.Errorf("cannot load the server's certificate and key, which the agent reuses as its client "+
-			"certificate (%w)", err)
+			"certificate. Details: %w", err)
 	}
 	files := []string{st.resolvePath(st.settings["tls-ca-cert-file"])}
 	if dir := st.resolvePath(st.settings["tls-ca-cert-dir"]); dir != "" {
@@ -219,10 +219,10 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 				err = errors.New("the connection timed out")
 			}
 			listenPort := cmp.Or(st.plainPort(), st.tlsPort())
-			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the member's "+
+			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s. Check the member's "+
 				"configured address, the firewall, and the server's `bind` setting (currently %s) and listening port "+
-				"(currently %d)",
-				to, err, st.settings["bind"], listenPort))
+				"(currently %d). Details: %v",
+				to, st.settings["bind"], listenPort, err))
 		}
 	}
 	if len(closed) == len(self.Addresses) {

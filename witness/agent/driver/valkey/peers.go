@@ -220,7 +220,7 @@ func (s *server) refreshLinkCheck(ctx context.Context, st serverState) {
 		}
 		check = linkCheck{target: st.configuredSource(), at: time.Now()}
 		if err := s.diagnoseLink(ctx, st); err != nil {
-			check.problem = fmt.Sprintf("the replica cannot replicate from %s: %v", st.configuredSource(), err)
+			check.problem = fmt.Sprintf("the replica cannot replicate from %s. Details: %v", st.configuredSource(), err)
 			if isMaxClients(err) {
 				s.disconnectPeers()
 			}

@@ -217,7 +217,7 @@ func (s *server) testWrite(ctx context.Context, st *serverState, findings *repor
 	reply, err := s.sendWrite(ctx, st.runID(), write)
 	switch {
 	case errors.Is(err, driver.ErrRefused):
-		findings.addWarning("the agent cannot test whether the primary accepts writes: %v", err)
+		findings.addWarning("the agent cannot test whether the primary accepts writes. Details: %v", err)
 	case err != nil:
 		return err
 	case errorText(reply) == "":
@@ -238,7 +238,8 @@ func (s *server) testWrite(ctx context.Context, st *serverState, findings *repor
 			"not help, because replicas hold the same data. Raise maxmemory or delete keys. The server replied: "+
 			"%v", reply)
 	case isUnavailable(reply):
-		findings.addWarning("the agent cannot test whether the primary accepts writes: %v", explainReply(write, reply))
+		findings.addWarning("the agent cannot test whether the primary accepts writes. Details: %v",
+			explainReply(write, reply))
 	case hasCode(reply, "MISCONF"):
 		findings.markIneligible(cannotPersist, reply)
 	default:

@@ -40,7 +40,7 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findi
 	}
 	if err != nil {
 		findings.addWarning("the server may fail to restart, because a full disk may have corrupted its append-only "+
-			"file. Run BGREWRITEAOF to repair the file. The automatic repair failed: %v", err)
+			"file. Run BGREWRITEAOF to repair the file. The agent's own attempt to run it failed: %v", err)
 		return
 	}
 	s.mu.Lock()

@@ -113,8 +113,9 @@ func (s *server) warnOfOtherReplicas(st serverState, r *report) {
 	}
 	_, others := s.splitReplicas(st)
 	for _, other := range others {
-		r.addWarning("replication is not synchronous, because the replica at %s is not a member of the cluster. "+
-			"That replica can acknowledge writes but cannot be promoted. Add it to the cluster or disconnect it",
+		r.addWarning("replication is not synchronous, because a replica outside the cluster is connected. That "+
+			"replica (%s) can acknowledge writes but cannot be promoted, so a failover could lose those writes. Add "+
+			"it to the cluster or disconnect it",
 			net.JoinHostPort(other.host, fmt.Sprint(other.port)))
 	}
 }

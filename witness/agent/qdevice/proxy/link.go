@@ -153,9 +153,9 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// up, and may give it to another partition at once. This node must therefore stop using the
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
-		c.endSession(fmt.Sprintf("lost the connection to witness %s (%s). This node gives up the quorum device's "+
-			"vote, because that witness may already have given the vote to another "+
-			"partition", c.witnessName(l.witness), reason))
+		c.endSession(fmt.Sprintf("this node gives up the quorum device's vote. It lost the connection to witness "+
+			"%s, which may already have given the vote to another partition. "+
+			"Connection error: %s", c.witnessName(l.witness), reason))
 		return
 	}
 	// Log each reason only once, because the attempt is repeated every half second.
@@ -227,8 +227,9 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness does not "+
-			"support moving a session to another witness. Check that it runs the same Quorate version as the agent",
+		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness cannot keep "+
+			"the vote reserved while this node reconnects to another witness. Check that it runs the same Quorate "+
+			"version as the agent",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

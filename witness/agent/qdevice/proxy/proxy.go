@@ -108,8 +108,8 @@ func (p *Proxy) Run(ctx context.Context) error {
 		// The connection is authorized before the old session ends. Otherwise any user of the
 		// machine could end that session by connecting.
 		if err := p.Authorize(nc); err != nil {
-			p.Log.Warn("refused a local connection that could not be verified as coming from corosync-qdevice's "+
-				"system user",
+			p.Log.Warn("refused a local connection, because the proxy could not confirm that "+
+				"corosync-qdevice opened it",
 				"remote", nc.RemoteAddr(), "err", err)
 			_ = nc.Close()
 			continue

@@ -152,8 +152,8 @@ func (i *Injector) checkFaultLasted(task api.Task) error {
 	case !isOwnFault:
 		return nil
 	case i.queue != nil && i.queue.firstError() != nil:
-		return fmt.Errorf("the simulated network delay ended early, because the agent could not process the packets. "+
-			"Cause: %w",
+		return fmt.Errorf("the simulated network delay ended early. The agent could not process the "+
+			"packets. Cause: %w",
 			i.queue.firstError())
 	}
 	return checkRulesPresent()

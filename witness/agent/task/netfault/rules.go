@@ -162,8 +162,8 @@ func sendToQueue() []expr.Any {
 func checkRulesPresent() error {
 	tables, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet)
 	if err != nil {
-		return fmt.Errorf("cannot confirm that the simulated network fault lasted for the whole drill. The agent "+
-			"could not list the nftables tables to check that the rules were still in place. Cause: %w", err)
+		return fmt.Errorf("the simulated network fault may have ended early. The agent could not check whether the "+
+			"drill's nftables rules were still in place. Cause: %w", err)
 	}
 	if !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == tableName }) {
 		return errors.New("the simulated fault may have ended early. Another program deleted the drill's " +

@@ -43,8 +43,8 @@ func resolveTargets(ctx context.Context, witnesses []string, peers []api.TaskPee
 	add := func(name, host string, port uint16) error {
 		addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 		if err != nil {
-			return fmt.Errorf("the network fault was not applied, because the host name of %s cannot be resolved. "+
-				"Cause: %w", name, err)
+			return fmt.Errorf("the network fault was not applied. The host name of %s cannot be "+
+				"resolved. Cause: %w", name, err)
 		}
 		for _, address := range addresses {
 			targets = append(targets, target{name, netip.AddrPortFrom(address.Unmap(), port)})
@@ -76,7 +76,7 @@ func resolveTargets(ctx context.Context, witnesses []string, peers []api.TaskPee
 func checkAllRemote(targets []target) error {
 	local, err := net.InterfaceAddrs()
 	if err != nil {
-		return fmt.Errorf("the network fault was not applied, because the agent cannot list this host's IP "+
+		return fmt.Errorf("the network fault was not applied. The agent cannot list this host's IP "+
 			"addresses. Cause: %w", err)
 	}
 	for _, t := range targets {
@@ -85,8 +85,9 @@ func checkAllRemote(targets []target) error {
 			return ok && network.IP.Equal(t.address.Addr().AsSlice())
 		}
 		if t.address.Addr().IsLoopback() || slices.ContainsFunc(local, isTarget) {
-			return fmt.Errorf("the network fault was not applied, because %s runs on this host. "+
-				"For the drill, choose a member that does not share its host with a witness or another member", t)
+			return fmt.Errorf("the network fault was not applied. It would cut off or delay %s, which runs on this "+
+				"host. For the drill, choose a member that does not share its host with a witness or "+
+				"another member", t)
 		}
 	}
 	return nil
@@ -150,7 +151,8 @@ func (f fault) describeEffect(before, after roundTrips) (string, error) {
 		case f.delay == 0:
 			measured = append(measured, t.String())
 		case !responds:
-			return "", fmt.Errorf("the simulated network delay could not be measured. Cause: %s stopped responding", t)
+			return "", fmt.Errorf("the simulated network delay could not be measured. During the test, %s "+
+				"stopped responding", t)
 		case is < f.delay || is-was < f.delay/2:
 			return "", fmt.Errorf("the simulated delay of %s had no effect. "+
 				"The round trip to %s was %s before and %s after. "+

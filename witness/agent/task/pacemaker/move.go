@@ -69,7 +69,7 @@ func (c *Config) Move(ctx context.Context, task api.Task) (out api.TaskOutcome, 
 	out.From = move.fromMember
 	switch {
 	case err != nil:
-		return api.TaskOutcome{}, fmt.Errorf("nothing was moved: %w", err)
+		return api.TaskOutcome{}, fmt.Errorf("nothing was moved. Reason: %w", err)
 	case move.constraints == "":
 		out.Text = "Pacemaker already runs " + resourceList + " on " + move.localNode
 		return out, nil
@@ -108,9 +108,9 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("the target member %s does not match this host's Pacemaker node %s. Check that the "+
-			"member's `node_id` in the Quorate configuration is its corosync node ID. Also check `host` in this "+
-			"host's agent.yaml",
+		return move, fmt.Errorf("the step must move the resources to the member %s, but this host's Pacemaker node "+
+			"(%s) is not that member. Check that the member's `node_id` in the Quorate configuration is its "+
+			"corosync node ID. Also check `host` in this host's agent.yaml",
 			task.Target.Member, move.localNode)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
@@ -141,8 +141,8 @@ func (c *Config) ClearConstraints(ctx context.Context) error {
 	}
 	// Exit code 105 (CRM_EX_NOSUCH) means that no such constraint exists.
 	if err != nil && hook.ExitCode(err) != 105 {
-		return fmt.Errorf("the temporary Pacemaker constraints %s* were not removed. You can leave them, because "+
-			"they expire after the step's timeout. Cause: %w",
+		return fmt.Errorf("the temporary Pacemaker constraints for the move were not removed. Their IDs start with "+
+			"%s. You can leave them, because they expire after the step's timeout. Cause: %w",
 			constraintIDPrefix, err)
 	}
 	return nil
@@ -185,8 +185,8 @@ func (c *Config) simulateMove(
 		}
 		if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
 			return fmt.Errorf("a simulation shows that Pacemaker would not run %s on %s. Run `crm_mon -1A "+
-				"--include=bans`, and look for standby or maintenance mode, bans, failures and missing "+
-				"promotion scores. Run `cibadmin -Q -o constraints` to check the constraints",
+				"--include=bans`, and look for standby or maintenance mode, bans, failures and missing promotion "+
+				"scores. Run `cibadmin -Q -o constraints` to check the constraints",
 				strings.Join(misplaced, ", "), localNode)
 		}
 		// Resource agents set promotion scores while they promote. Only the real move can therefore
@@ -245,8 +245,8 @@ func (c *Config) waitForResources(ctx context.Context, localNode string) (string
 			return cib, nil
 		}
 		if len(notPlannedHere) > 0 && !c.hasPendingChanges(sim) {
-			return "", fmt.Errorf("the move is incomplete, because Pacemaker failed to start %s on %s. "+
-				"Run `crm_mon -1` to see the failures and where the resources run now",
+			return "", fmt.Errorf("the move is incomplete. Pacemaker failed to start %s on %s. Run `crm_mon -1` to "+
+				"see the failures and where the resources run now",
 				strings.Join(notPlannedHere, ", "), localNode)
 		}
 	}

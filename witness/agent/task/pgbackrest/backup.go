@@ -101,7 +101,7 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 		if err != nil {
 			note = ". The previous backup's WAL could not be checked for gaps. Cause: " + err.Error()
 		} else if chain.Verdict == api.VerdictNo {
-			note = ". Before this backup, " + chain.Text
+			note = ". A check of the previous backup found that " + chain.Text
 		}
 	}
 	began := time.Now()

@@ -72,7 +72,7 @@ func (c *Config) checkWALChain(
 		Rule:    ruleChain,
 		Inputs:  fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, total, len(missing)),
 		Verdict: api.VerdictYes,
-		Text: fmt.Sprintf("the WAL archive has no gaps. It has all %s written since the backup %s",
+		Text: fmt.Sprintf("the WAL archive has no gaps. It has the %s that PostgreSQL wrote since the backup %s",
 			textutil.FormatCount(total, "segment"), b.Label),
 	}
 	if len(missing) > 0 {

@@ -99,11 +99,10 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	})
 	existedBefore := func(name string) bool { return slices.Contains(before.histories, name) }
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
-		text := fmt.Sprintf("the timeline file %s appeared in the WAL archive during the restore test. "+
-			"If production had a failover or switchover during the test, keep the file. "+
-			"If production had neither, the test probably wrote the file, "+
-			"and standbys could follow the wrong timeline. In that case, remove the file from %s before a standby "+
-			"restarts", strings.Join(fresh, ", "), after.dir)
+		text := fmt.Sprintf("a new timeline appeared in the WAL archive during the restore test. Its history file "+
+			"is %s. If production had a failover or switchover during the test, keep the file. If production had "+
+			"neither, the test probably wrote the file, and standbys could follow the wrong timeline. In that case, "+
+			"remove the file from %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{
 			Rule:    "restore.archive",
 			Verdict: api.VerdictNo,

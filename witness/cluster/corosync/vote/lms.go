@@ -310,7 +310,7 @@ func (b *Ballot) breakTwoNodeSplit(r *Result, c, other *Client) Vote {
 	} else {
 		r.addStep("vote.score", ok,
 			"the two nodes cannot reach each other, so the node with the better heuristics gets the vote. "+
-				"The result is %[2]s on node %[1]d and %[4]s on node %[3]d", c.ID,
+				"The heuristics result is `%[2]s` on node %[1]d and `%[4]s` on node %[3]d", c.ID,
 			c.Heuristics, other.ID, other.Heuristics)
 	}
 	if ok {

@@ -189,9 +189,9 @@ func (c *Cluster) checkQuorum(m *Member) error {
 	if len(c.Sync.Standbys) == 0 {
 		return errNoSynchronousStandby
 	}
-	return fmt.Errorf("it might be missing commits. To rule that out, Patroni must compare its position with %[2]d "+
-		"more of the synchronous standbys (%[1]s). A standby counts only if it is running and has no tag that "+
-		"prevents its promotion",
+	return fmt.Errorf("it might be missing commits. With quorum commit, Patroni must first compare WAL positions "+
+		"with enough of the synchronous standbys (%[1]s), and it needs %[2]d more. "+
+		"A standby counts only if it is running and has no tag that prevents its promotion",
 		strings.Join(c.Sync.Standbys, " and "), c.Sync.Quorum-votes)
 }
 

@@ -140,7 +140,7 @@ function renderImpact(impact) {
   const caveat = impact.assumption
     ? ' (assumes that the old primary stops)'
     : impact.untested
-      ? ' (untested device)'
+      ? ' (untested fence device)'
       : ''
   const dataLoss = impact.outcome === 'fails-over' && `Data loss: ${impact.data_loss.text}`
   return html`<span class="prediction">

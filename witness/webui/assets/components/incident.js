@@ -4,7 +4,15 @@
 import { acknowledgeButton, confirmOffButton, hostToConfirm } from '../actions/cluster.js'
 import { approvalButtons } from '../actions/plan.js'
 import { url } from '../core/api.js'
-import { capitalize, commandLine, formatAge, formatDuration, splitSummary, toSentenceCase } from '../core/format.js'
+import {
+  capitalize,
+  commandLine,
+  formatAge,
+  formatCount,
+  formatDuration,
+  splitSummary,
+  toSentenceCase,
+} from '../core/format.js'
 import { html, joinFirst, joinWithCommas, link } from '../core/html.js'
 import { isOutdated, store } from '../core/store.js'
 import { Command, clusterLink, renderNextSteps, serviceLink } from './layout.js'
@@ -56,7 +64,7 @@ function renderClusters({ clusters, clusters_total: total }) {
     </li>`
   }
   return html`<ul class="affected">${[...groups.values()].map(renderGroup)}</ul>
-    ${total > clusters.length && html`<p>${link('#/clusters', `${total - clusters.length} more clusters are affected`)}</p>`}`
+    ${total > clusters.length && html`<p>${link('#/clusters', `${formatCount(total - clusters.length, 'more cluster is', 'more clusters are')} affected`)}</p>`}`
 }
 
 // renderServices lists the affected services, with those that are interrupted first.
@@ -177,7 +185,7 @@ function describeTitle({ title, site, host, clusters, clusters_total: total }) {
 const renderDetails = ({ conditions, conditions_total: total }) => html`
   <details><summary>Technical details</summary>
     <ul class="list">${conditions.map(renderCondition)}</ul>
-    ${total > conditions.length && html`<p>To list the other ${total - conditions.length} problems, run <code>witnessctl doctor</code>.</p>`}
+    ${total > conditions.length && html`<p>To list ${formatCount(total - conditions.length, 'more problem')}, run <code>witnessctl doctor</code>.</p>`}
   </details>`
 
 // renderCondition renders one problem with its complete message and its next steps.
@@ -255,7 +263,7 @@ function quorumAdvice() {
   const names = missing.length ? missing.join(' and ') : 'the other witnesses'
   return {
     title: `Witness ${store.meta.node} has lost the quorum`,
-    impact: `If ${names} are down, no cluster can fail over, and primaries without failsafe mode can stop accepting writes. If only this witness is cut off, the others continue without it.`,
+    impact: `If ${names} ${missing.length === 1 ? 'is' : 'are'} down, no cluster can fail over, and primaries without failsafe mode can stop accepting writes. If only this witness is cut off, the others continue without it.`,
     steps: [],
     text: 'Open the web UI of another witness to find out which case applies. If none responds, start the witnesses that are down, or repair the network between them. Do not promote a replica manually.',
   }

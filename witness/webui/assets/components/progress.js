@@ -60,6 +60,23 @@ const oldPrimaryTexts = {
   unfenced: 'was not fenced',
 }
 
+// evidenceLabels has a short label for each kind of evidence that a host or a primary has stopped.
+const evidenceLabels = {
+  clean: 'stepped down',
+  'observed-off': 'powered off',
+  'feeds-off': 'power feeds off',
+  storage: 'fenced from its storage',
+  'self-fenced': 'watchdog timeout',
+  'sync-replication': 'synchronous replication',
+  'confirmed-by-operator': 'confirmed off by an operator',
+  assumed: 'lease expiry',
+  unfenced: 'no fencing',
+  withdrawn: 'quorum vote withdrawn',
+}
+
+// describeEvidence returns the label for a kind of evidence.
+export const describeEvidence = evidence => evidenceLabels[evidence] ?? evidence
+
 // hasFailedOver reports whether an incident has caused a failover to another member of a cluster.
 const hasFailedOver = ({ run }) => run?.state === 'completed' && run.from !== run.to
 

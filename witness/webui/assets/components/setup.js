@@ -72,9 +72,9 @@ function listSetupSteps(overview, health) {
         <${Command}>witnessctl access grant "$USER" admin --reason 'first administrator'<//>`,
     },
     { title: 'Add a cluster', isDone: statuses.length > 0, help: html`<${AdoptionHelp} />` },
-    { title: 'Connect its members', isDone: hasRunningCluster, help: advice },
+    { title: "Connect the cluster's members", isDone: hasRunningCluster, help: advice },
     {
-      title: 'Complete its protection',
+      title: "Complete the cluster's protection",
       isDone: statuses.includes('protected'),
       help: hasRunningCluster && advice,
     },

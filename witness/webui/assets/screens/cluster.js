@@ -20,7 +20,7 @@ import {
   Section,
   Title,
 } from '../components/layout.js'
-import { FailoverProgress, Progress } from '../components/progress.js'
+import { describeEvidence, FailoverProgress, Progress } from '../components/progress.js'
 import { renderStatus, Status, toneOf } from '../components/status.js'
 import { Table } from '../components/table.js'
 import { url, withQuery } from '../core/api.js'
@@ -187,7 +187,8 @@ export const scenarioColumns = {
   Failover: s =>
     s.assumption || s.untested ? html`<${Status} status="automatic" tone="warn" />` : renderStatus(s.outcome),
   Evidence: s =>
-    s.evidence && s.evidence + (s.assumption ? ' (an assumption)' : s.untested ? ' (untested device)' : ''),
+    s.evidence &&
+    describeEvidence(s.evidence) + (s.assumption ? ' (an assumption)' : s.untested ? ' (untested fence device)' : ''),
   Time: s =>
     s.outcome === 'manual'
       ? 'until an operator acts'

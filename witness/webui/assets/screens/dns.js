@@ -9,6 +9,14 @@ import { html } from '../core/html.js'
 import { bodyOf, useLive } from '../core/live.js'
 import { useState } from '../lib/hooks.js'
 
+// keyStageLabels explains each stage of a DNSSEC key.
+const keyStageLabels = {
+  incoming: 'new, waiting for resolver caches',
+  ready: 'add its DS record to the parent zone',
+  leaving: 'will be removed',
+  ending: 'delete its DS record from the parent zone',
+}
+
 // submitHandler returns an event handler that passes the fields of a submitted form to a function.
 const submitHandler = handleFields => event => {
   event.preventDefault()
@@ -60,7 +68,7 @@ export function DNS() {
         DNSSEC: z =>
           bodyOf(keys)
             ?.keys.filter(k => k.zone === z.name)
-            .map(k => `${k.id} ${k.stage}`)
+            .map(k => `key ${k.id} (${keyStageLabels[k.stage] ?? k.stage})`)
             .join(', ') || 'not signed',
         Records: z =>
           html`<button type="button" aria-label="Show the records of ${z.name}" aria-pressed=${z.name === zone} onClick=${() =>

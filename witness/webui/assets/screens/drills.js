@@ -7,7 +7,7 @@ import { Choice, clusterLink, Section, Title } from '../components/layout.js'
 import { renderStatus } from '../components/status.js'
 import { Table } from '../components/table.js'
 import { url, withQuery } from '../core/api.js'
-import { commandLine, formatDuration, formatTime, toUnixSeconds } from '../core/format.js'
+import { commandLine, formatCount, formatDuration, formatTime, toUnixSeconds } from '../core/format.js'
 import { html, joinFirst, link } from '../core/html.js'
 import { bodyOf, useLive, usePolled } from '../core/live.js'
 import { setParams } from '../core/router.js'
@@ -124,7 +124,7 @@ export function Drills({ params }) {
         Drill: r => r.drill,
         Result: renderVerdict,
         'Recovery time': r => r.measured && formatDuration(r.recovery_time),
-        'Data loss': r => r.loss_measured && `${r.lost_transactions ?? 0} transactions, ${formatDuration(r.lost_time)}`,
+        'Data loss': r => r.loss_measured && `${formatCount(r.lost_transactions ?? 0, 'transaction')}, ${formatDuration(r.lost_time)}`,
         Report: r => wasExecuted(r) && reportLink(r.id),
       }} />
       ${

@@ -1,6 +1,7 @@
 // This module has the lists of hosts and of fence devices.
 
 import { clusterLink, Section, Title } from '../components/layout.js'
+import { describeEvidence } from '../components/progress.js'
 import { renderStatus, Status, worstFirst } from '../components/status.js'
 import { FilteredList, Table } from '../components/table.js'
 import { withQuery } from '../core/api.js'
@@ -34,14 +35,14 @@ export function Hosts({ params }) {
         <${Table} rows=${rows} id=${h => h.name} columns=${{
           Host: h => html`${h.name}<div><small>${h.addresses?.join(', ')}</small></div>`,
           Status: h =>
-            html`${renderStatus(h.status)} ${h.fenced && html`<div><small>for ${formatDuration(Math.round(h.fenced_for ?? 0))} (${h.grade})</small></div>`}`,
+            html`${renderStatus(h.status)} ${h.fenced && html`<div><small>for ${formatDuration(Math.round(h.fenced_for ?? 0))} (${describeEvidence(h.grade)})</small></div>`}`,
           Site: h => h.site,
           Hypervisor: h => h.hypervisor,
           Cluster: h => h.cluster && html`${clusterLink(h.cluster)} <small>as ${h.member}</small>`,
           Fencing: h =>
             html`<${Status} tone=${fenceableTones[h.fenceable]}>${fenceableLabels[h.fenceable]}<//>${renderWarnings(h.warnings)}`,
           'Fence devices': h => joinFirst(h.devices, d => link(withQuery('#/devices', { q: d.device }), d.device)),
-          Simulation: h => link(withQuery('#/topology', { q: h.cluster, lose: `host:${h.name}` }), `Lose ${h.name}`),
+          Simulation: h => link(withQuery('#/topology', { q: h.cluster, lose: `host:${h.name}` }), `What if ${h.name} fails?`),
         }} />`}<//>`}<//>`
 }
 

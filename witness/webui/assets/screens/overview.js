@@ -96,7 +96,7 @@ function describeObjectives(availability) {
   return {
     value: missed ? `${missed} missed` : undetermined ? 'Unknown' : `${met} met`,
     tone: missed ? 'bad' : undetermined ? 'idle' : 'good',
-    detail: `this month; ${met}\xa0met, ${undetermined}\xa0unknown`,
+    detail: `this month: ${met}\xa0met, ${undetermined}\xa0unknown`,
   }
 }
 
@@ -181,7 +181,7 @@ function renderAttention(overview, { incidents, total, has_receivers: hasReceive
       rows.map(
         incident => html`<${Incident} key=${incident.id} incident=${incident} serviceStatuses=${serviceStatuses} />`,
       )}<//>
-    ${total > incidents.length && html`<p>To list the other ${total - incidents.length} incidents, run <code>witnessctl doctor</code>.</p>`}
+    ${total > incidents.length && html`<p>To list ${formatCount(total - incidents.length, 'more incident')}, run <code>witnessctl doctor</code>.</p>`}
     ${paused.map(renderPausedPlan)}
     ${!isOutdated() && renderActivities(overview, incidents)}`
 }

@@ -44,7 +44,7 @@ export function RiskSections({ response, service, params }) {
         report.analyzed_services
           ? `Found ${formatCount(report.risks.length, 'risk')} in ${formatCount(report.analyzed_services, 'service')}.`
           : 'Nothing was analyzed, because there are no services that you may view.'
-      } ${report.unknown.length > 0 && `${formatCount(report.unknown.length, 'item')} could not be assessed.`}
+      } ${report.unknown.length > 0 && `${formatCount(report.unknown.length, 'other possible risk')} could not be assessed.`}
       ${' '}<small>Analyzed at ${formatTime(report.analyzed_at)}.</small></p>
       ${
         params

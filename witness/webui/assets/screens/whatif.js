@@ -60,7 +60,7 @@ const renderImpacts = impacts =>
     <${Table} rows=${rows} id=${i => i.component} columns=${{
       'Name (in recovery order)': i => html`${i.order && `${i.order}. `}${componentLink(i.component)}`,
       Outcome: i =>
-        html`${renderStatus(i.outcome)}${i.assumption ? ' (risks split-brain if the old primary is still running)' : i.untested && ' (untested device)'}`,
+        html`${renderStatus(i.outcome)}${i.assumption ? ' (risks split-brain if the old primary is still running)' : i.untested && ' (untested fence device)'}`,
       Outage: formatOutage,
       'Data loss': i => i.data_loss.text,
       RTO: i => renderVerdict(i.rto),
