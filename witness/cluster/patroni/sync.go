@@ -62,8 +62,7 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 		status.NextSteps = syncSetupSteps(c, keys.Settings)
 		return status
 	}
-	status.Enabled = true
-	key := registry.KV.Get(c.Spec.Prefix() + "sync")
+	status.Enabled = !ignoresQuorumMode(c, keys.Settings)
 	switch {
 	case c.Settings.Pause:
 		status.Reason = "the cluster is in maintenance mode, so Patroni's list of synchronous standbys may be outdated"
@@ -75,7 +74,7 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
 		status.Reason = "the witnesses cannot tell whether commits wait for a standby. " +
 			"The `quorum` value in Patroni's /sync key must be at least 0 and less than the number of standbys"
-	case key.ModRevision <= StateOf(c).StaleSyncRevision:
+	case isSyncKeyStale(registry, c):
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
 			"The list of synchronous standbys in that key may be outdated"
 	case StateOf(c).CommitChange != nil:
@@ -251,16 +250,21 @@ func hasRunningPrimary(c *cluster.Cluster) bool {
 	return claimsPrimary(primary) && primary.Healthy()
 }
 
+// isSyncKeyStale reports whether the /sync key may name a standby that the primary does not wait for.
+func isSyncKeyStale(s *cluster.Registry, c *cluster.Cluster) bool {
+	if StateOf(c).StaleSyncRevision == 0 {
+		return false
+	}
+	key := s.KV.Get(c.Spec.Prefix() + "sync")
+	return key != nil && key.ModRevision <= StateOf(c).StaleSyncRevision
+}
+
 // clearStaleSync removes the standbys from a stale /sync key. Patroni then sets
 // synchronous_standby_names and rewrites the key in its next loop. The key is left alone unless the
 // primary runs, because no standby could be promoted without it.
 func clearStaleSync(tx cluster.Tx, name string) {
 	c := tx.State.Cluster(name)
-	if StateOf(c).StaleSyncRevision == 0 {
-		return
-	}
-	key := tx.State.KV.Get(c.Spec.Prefix() + "sync")
-	if key == nil || key.ModRevision > StateOf(c).StaleSyncRevision {
+	if !isSyncKeyStale(tx.State, c) {
 		return
 	}
 	if !hasRunningPrimary(c) || !c.ProtectsLeaderKey() || !namesStandbys(tx.State, c) {
