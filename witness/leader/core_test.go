@@ -1,12 +1,14 @@
 package leader_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/kv"
 	"github.com/quorate/quorate/witness/leader"
 	"github.com/quorate/quorate/witness/sim"
@@ -19,6 +21,12 @@ func TestCoreScalesToThousandClusters(t *testing.T) {
 	c.FreezeClocks(time.Now())
 	c.Must(t, sim.ManyClusterCommands(1000)...)
 	c.Must(t, memlog.MarkDevicesTested(c.State()))
+	// The leader polls a newly configured cluster until its primary has confirmed the settings.
+	for i := range 1000 {
+		name := fmt.Sprint("c", i)
+		change := patroni.NextUnconfirmedChange(c.State().Cluster(name))
+		c.Must(t, patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: name, Index: change.Index}}})
+	}
 	core := &leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { asked++; return 0, true }}
 	for range 100 {
 		core.NextRound(c.View(), leader.Round{})

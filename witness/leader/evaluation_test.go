@@ -30,7 +30,8 @@ func newMassFailure(t *testing.T) *massFailure {
 	f.FreezeClocks(time.Now())
 	f.Must(t, sim.ManyClusterCommands(failingClusters)...)
 	f.Must(t, memlog.MarkDevicesTested(f.State()))
-	f.core = leader.Core{Name: "w1", SinceRenewal: func(int64) (time.Duration, bool) { return time.Minute, true }}
+	aMinuteAgo := func(int64) (time.Duration, bool) { return time.Minute, true }
+	f.core = leader.Core{Name: "w1", SinceRenewal: aMinuteAgo, LastRenewal: aMinuteAgo}
 	f.runPass()
 	must.Equal(t, f.State().UnsettledClusterCount(), failingClusters)
 	return f
