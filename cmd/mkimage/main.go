@@ -10,11 +10,12 @@ import (
 	"path/filepath"
 
 	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 func main() {
 	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "mkimage:", err)
+		usererror.Print(os.Stderr, "mkimage", err)
 		os.Exit(1)
 	}
 }

@@ -63,8 +63,9 @@ func ctdbCheckCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "ctdb-check",
 		Short: "List the unsafe settings of Samba CTDB on this node, without changing anything",
-		Long: `The command reads CTDB's configuration files and smb.conf. Neither CTDB nor the agent has to be running.
-Until you fix the errors that it lists, the agent neither starts CTDB nor acquires the lease.
+		Long: `The command reads CTDB's configuration files and smb.conf. Neither CTDB nor the agent has to be
+running. Until you fix the errors that it lists, the agent neither starts CTDB nor acquires
+the lease.
 
 Exit codes:
   0  no errors were found (there may be warnings)

@@ -26,8 +26,9 @@ func galeraCheckCommand() *cobra.Command {
 	var path, output string
 	c := &cobra.Command{
 		Use: "galera-check", Short: "Check the Galera node on this host for unsafe settings",
-		Long: `Reads the option files and queries the running server. Lists every setting that can cause split-brain
-or lose writes. The command changes nothing and does not contact the witnesses. Run it on both nodes.
+		Long: `Reads the option files and queries the running server. Lists every setting that can cause
+split-brain or lose writes. The command changes nothing and does not contact the witnesses. Run it
+on both nodes.
 
 Exit codes:
   0  no unsafe setting was found

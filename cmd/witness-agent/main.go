@@ -79,7 +79,7 @@ func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "witness-agent",
 		Short: "Run services and commands under a Quorate lease on a cluster node",
-		Long: "witness-agent is the part of Quorate that runs on cluster nodes. " +
+		Long: "witness-agent is the part of Quorate that runs on cluster nodes.\n" +
 			"It holds leases for services and commands.\n" +
 			"It is optional for Patroni and Pacemaker clusters.\n\n" + exitHelp,
 		Example: "  witness-agent run\n  witness-agent exec --lease backup -- /usr/local/bin/backup\n" +

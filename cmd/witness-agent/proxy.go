@@ -35,9 +35,9 @@ func proxyCommand() *cobra.Command {
 	o := &proxyOptions{}
 	c := &cobra.Command{
 		Use: "qdevice-proxy", Short: "Keep corosync-qdevice connected when a witness fails or restarts",
-		Long: `Runs as a proxy between corosync-qdevice on this node and the witnesses. If a witness fails, the proxy
-switches to another witness. During the switch, it keeps corosync-qdevice connected for up to --grace-period. A
-node that depends on the vote of the quorum device therefore keeps its quorum.
+		Long: `Runs as a proxy between corosync-qdevice on this node and the witnesses. If a witness fails, the
+proxy switches to another witness. During the switch, it keeps corosync-qdevice connected for up to
+--grace-period. A node that depends on the vote of the quorum device therefore keeps its quorum.
 
 In corosync.conf, point the quorum device at the proxy and turn TLS off. The proxy uses TLS to the witnesses:
 

@@ -26,10 +26,10 @@ func runCommand() *cobra.Command {
 	var check bool
 	c := &cobra.Command{
 		Use: "run", Short: "Run the agent, which manages services under a lease and runs recovery plan tasks",
-		Long: `For each configured lease, the agent starts the service (such as a database server) as a replica. After
-it acquires the lease, the agent promotes the service to primary. It demotes the service before the lease can
-expire. If the agent hangs or dies, a separate self-fencing process (witness-guard) stops the service. If the
-service cannot be stopped, that process resets the host.
+		Long: `For each configured lease, the agent starts the service (such as a database server) as a replica.
+After it acquires the lease, the agent promotes the service to primary. It demotes the service
+before the lease can expire. If the agent hangs or dies, a separate self-fencing process
+(witness-guard) stops the service. If the service cannot be stopped, that process resets the host.
 
 If the configuration has tasks, the agent also runs the steps of recovery plans on this host: Pacemaker resource
 moves, backups, restore tests and your own commands. Tasks do not require a lease.

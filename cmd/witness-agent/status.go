@@ -30,8 +30,9 @@ func statusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "status",
 		Short: "Check whether this host currently holds a lease or a virtual IP",
-		Long: `Reads the agent's state files and does not contact the witnesses. Use it in scripts, such as a keepalived
-track_script, a systemd ExecStartPre= line, or a cron job that must run only on the lease holder.
+		Long: `Reads the agent's state files and does not contact the witnesses. Use it in scripts, such as a
+keepalived track_script, a systemd ExecStartPre= line, or a cron job that must run only on the lease
+holder.
 
 The output also shows whether this host has each virtual IP, and any problem that the agent has reported for it.
 Virtual IPs affect the exit code only if no leases are configured for the agent.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/routing/bgpproto"
 	"github.com/quorate/quorate/witness/routing/hostnet"
 	"github.com/quorate/quorate/witness/routing/speaker"
@@ -31,7 +32,7 @@ func main() {
 		reports := os.Stdout
 		os.Stdout = os.Stderr // Output of a library must not corrupt the reports.
 		if err := speaker.Serve(os.Stdin, reports, version, &hostnet.Host{}); err != nil {
-			fmt.Fprintf(os.Stderr, "%s: %v\n", bgpproto.ProgramName, err)
+			fmt.Fprintln(os.Stderr, usererror.WrapSummaries(bgpproto.ProgramName+": "+err.Error()))
 			os.Exit(1)
 		}
 	case "--version":

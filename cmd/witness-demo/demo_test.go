@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/daemon"
 )
@@ -89,7 +90,7 @@ func TestRecoveryFromInjectedFailures(t *testing.T) {
 	ctl := func(args string) string {
 		var out strings.Builder
 		cli.Run(ctx, strings.Fields(args+" --server "+servers), strings.NewReader(""), &out, &out)
-		return out.String()
+		return usererror.Unwrap(out.String())
 	}
 	awaitStatus := func(what string) {
 		t.Helper()

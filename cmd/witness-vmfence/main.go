@@ -15,6 +15,7 @@ import (
 	_ "golang.org/x/crypto/x509roots/fallback"
 
 	"github.com/quorate/quorate/fencing/vm/remote"
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // version is set by the build.
@@ -36,7 +37,7 @@ func main() {
 		responses := os.Stdout
 		os.Stdout = os.Stderr // Output of a client library must not corrupt the responses.
 		if err := remote.Serve(os.Stdin, responses, version, drivers); err != nil {
-			fmt.Fprintf(os.Stderr, "%s: %v\n", remote.ProgramName, err)
+			fmt.Fprintln(os.Stderr, usererror.WrapSummaries(remote.ProgramName+": "+err.Error()))
 			os.Exit(1)
 		}
 	case "--version":

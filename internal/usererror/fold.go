@@ -10,7 +10,8 @@ import (
 const DetailMark = "  - "
 
 // Fold turns each line of text that is longer than [Width] into a summary, followed by one list item
-// for each further sentence. Shorter lines are unchanged.
+// for each further sentence. A summary that is still too long is wrapped with [WrapSummaries].
+// Shorter lines are unchanged.
 func Fold(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
@@ -18,7 +19,7 @@ func Fold(text string) string {
 			lines[i] = foldLine(line)
 		}
 	}
-	return strings.Join(lines, "\n")
+	return WrapSummaries(strings.Join(lines, "\n"))
 }
 
 func foldLine(line string) string {

@@ -15,9 +15,9 @@ func TestFold(t *testing.T) {
 		"advice partial:\n  - db1 is primary, but LONG",
 		"app.a.test. CNAME has no target.\n  - LONG",
 		"demo is down.\n  - Last error: LONG. Check the BMC.",
-		"run the following command now `a: b. LONG`",
+		"run the following command now\n  ... `a: b. LONG`",
 	} {
-		if got := Fold(expand(strings.ReplaceAll(want, "\n"+DetailMark, " "))); got != expand(want) {
+		if got := Fold(expand(strings.ReplaceAll(Unwrap(want), "\n"+DetailMark, " "))); got != expand(want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

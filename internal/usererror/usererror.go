@@ -1,7 +1,7 @@
 // Package usererror prints the error with which a program exits. The first line is a short summary,
-// and the details follow on indented lines. A line is broken only after a sentence or a colon, so
-// that every phrase can still be found with a search. [Fold] shortens the result lines of a command
-// in a similar way.
+// and the details follow on indented lines. A line is broken after a sentence or a colon where
+// possible, so that its phrases can still be found with a search. [Fold] shortens the result lines
+// of a command in a similar way, and [Wrap] breaks a summary that is still too long between words.
 package usererror
 
 import (
@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"reflect"
+	"regexp"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -16,20 +17,27 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 )
 
-// Width is the number of characters that a summary line should not exceed. A line is longer only if
-// it has no place at which it may be broken.
+// Width is the number of characters that a summary line does not exceed. A summary is longer only if
+// it is a single word or a single `command`.
 const Width = 100
 
 const indent = "  "
+
+// fileErrorPattern matches an entry in a list of configuration errors, which starts with a file and
+// a line number. Each entry is a summary of its own.
+var fileErrorPattern = regexp.MustCompile(`^ +\S+:\d+: `)
 
 // Print writes the name of a program and an error, with terminal control characters replaced.
 func Print(w io.Writer, program string, err error) {
 	prefix := program + ": "
 	lines := errorLines(err, utf8.RuneCountInString(prefix))
-	text := prefix + lines[0] + "\n"
+	text := Wrap(prefix+lines[0]) + "\n"
 	for _, line := range lines[1:] {
 		if line != "" && !strings.HasPrefix(line, indent) {
 			line = indent + line
+		}
+		if fileErrorPattern.MatchString(line) {
+			line = Wrap(line)
 		}
 		text += line + "\n"
 	}
@@ -105,7 +113,7 @@ func Split(text string, used int) []string {
 
 // Unfold joins the indented lines that [Print] wrote, for places that show an error as one
 // paragraph.
-func Unfold(printed string) string { return strings.ReplaceAll(printed, "\n"+indent, " ") }
+func Unfold(printed string) string { return strings.ReplaceAll(Unwrap(printed), "\n"+indent, " ") }
 
 // fitsWidth reports whether line stays within Width if used characters precede it.
 func fitsWidth(line string, used int) bool { return used+utf8.RuneCountInString(line) <= Width }

@@ -35,7 +35,7 @@ func TestPrint(t *testing.T) {
 			"a long sentence", errors.New("db1: cannot be fenced: dial tcp: " + long),
 			"db1: cannot be fenced:\n  dial tcp: " + long,
 		},
-		{"no place to break", errors.New(long), long},
+		{"no punctuation", errors.New(long), strings.Repeat("very ", 16) + "very\n  ... very very very long"},
 		{
 			"quotes and parentheses", errors.New("unknown name \"a\\\". B\" (c. D) in `e. F`. Check it"),
 			"unknown name \"a\\\". B\" (c. D) in `e. F`.\n  Check it",

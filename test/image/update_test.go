@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // startProxy starts an HTTP CONNECT proxy and returns its URL. Through the proxy, witnessctl
@@ -53,7 +54,7 @@ func (m *vm) newCtlRunner(t *testing.T, clientDir string) func(args ...string) (
 		cmd := exec.CommandContext(t.Context(), program, args...)
 		cmd.Env = append(os.Environ(), "HTTPS_PROXY="+proxy, "QUORATE_CONFIG="+filepath.Join(clientDir, "client.yaml"))
 		out, err := cmd.CombinedOutput()
-		return string(out), err
+		return usererror.Unwrap(string(out)), err
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -95,7 +96,7 @@ func (p *Process) Exited() bool {
 // same name on the same host.
 func (p *Process) Output() string {
 	raw, _ := os.ReadFile(p.LogPath) // Start has created the file.
-	return string(raw)
+	return usererror.Unwrap(string(raw))
 }
 
 // Signal sends a signal to the process, but not to its group. It does nothing after the process has
@@ -197,10 +198,13 @@ func (h *Host) Exec(ctx context.Context, c Command) (string, error) {
 		cmd.Stdin = strings.NewReader(c.Stdin)
 	}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	if err := cmd.Run(); err != nil {
-		return stdout.String(), &ExecError{Argv: c.Argv, Stdout: stdout.String(), Stderr: stderr.String(), Err: err}
+	err := cmd.Run()
+	// Where a line is wrapped depends on names and times, so tests search the joined lines.
+	out := usererror.Unwrap(stdout.String())
+	if err != nil {
+		return out, &ExecError{Argv: c.Argv, Stdout: out, Stderr: usererror.Unwrap(stderr.String()), Err: err}
 	}
-	return stdout.String(), nil
+	return out, nil
 }
 
 // TryRun runs a program as root with [Host.Exec].

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/ports"
 )
@@ -90,7 +91,7 @@ func runWitnessd(t *testing.T, input string, args ...string) (string, error) {
 func runWitnessctl(ctx context.Context, input, line string) string {
 	var out strings.Builder
 	cli.Run(ctx, strings.Fields(line), strings.NewReader(input), &out, &out)
-	return out.String()
+	return usererror.Unwrap(out.String())
 }
 
 // plaintextConfig returns the configuration of a witness on a loopback address without TLS. If

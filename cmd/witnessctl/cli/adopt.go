@@ -243,6 +243,7 @@ func haveSameHosts(a, b *cluster.ClusterSpec) bool {
 // comments. A dry run shows this output, so that the operator can review the configuration before
 // it is applied.
 func writeAdopted(w io.Writer, found *adopt.Cluster) {
+	startDocument(w)
 	for _, note := range found.Notes {
 		fmt.Fprintf(w, "# %s\n", escape.Line(note))
 	}

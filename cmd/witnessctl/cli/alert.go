@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
@@ -88,7 +89,7 @@ func (a *app) listAlerts(c *cobra.Command) action {
 // writeAlerts prints a table of alerts, and a warning if no receiver is configured.
 func writeAlerts(w io.Writer, body *api.AlertsBody, includesResolved bool) {
 	writeReadOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"ID", "Since", "Severity", "State", "Notified", "Summary"}}
+	t := &table{head: []string{"ID", "Since", "Severity", "State", "Notified", "Summary"}, endsWithMessage: true}
 	for _, al := range body.Alerts {
 		receiverLabels := mapSlice(al.Deliveries, func(d api.AlertDelivery) string {
 			// The notifications of an alert are numbered. The receiver has not accepted the latest
@@ -204,7 +205,7 @@ func writeAlertHistory(w io.Writer, al *api.Alert) {
 	}
 	slices.SortStableFunc(lines, func(a, b line) int { return a.wall.Compare(b.wall) })
 	for _, l := range lines {
-		fmt.Fprintf(w, "  %s  %s\n", formatTime(l.wall), l.text)
+		fmt.Fprintln(w, usererror.Wrap("  "+formatTime(l.wall)+"  "+l.text))
 	}
 }
 

@@ -27,6 +27,7 @@ type app struct {
 	stdinReader *bufio.Reader // stdinReader buffers stdin for all prompts.
 	out         io.Writer
 	err         io.Writer
+	log         io.Writer // log is the error output for log records, which are not wrapped.
 
 	servers    []string
 	format     string
@@ -180,7 +181,7 @@ func (a *app) promptLine(question string, secret bool) (string, error) {
 
 // confirmYesNo asks a yes-or-no question. Any answer other than "y" or "yes" means no.
 func (a *app) confirmYesNo(question string) bool {
-	fmt.Fprintf(a.out, "%s [y/N] ", question)
+	fmt.Fprintf(newEscapingWriter(a.out), "%s [y/N] ", question)
 	answer, _ := a.readLine()
 	answer = strings.ToLower(strings.TrimSpace(answer))
 	return answer == "y" || answer == "yes"

@@ -59,9 +59,12 @@ func (a *app) decodeForOutput(raw []byte, out any) error {
 	return decodeResponse(raw, out)
 }
 
-// newEscapingWriter returns a writer that escapes control characters. It is for text that is
-// written directly, without an outputBuffer.
-func newEscapingWriter(w io.Writer) io.Writer { return escape.NewWriter(w, escape.Lines) }
+// newEscapingWriter returns a writer that escapes control characters and wraps long summary lines.
+// It is for text that is written directly, without an outputBuffer. Each line must be written in
+// one call.
+func newEscapingWriter(w io.Writer) io.Writer { return escape.NewWriter(w, escapeAndWrap) }
+
+func escapeAndWrap(text string) string { return usererror.WrapSummaries(escape.Lines(text)) }
 
 // printStructured writes v as JSON or YAML. Both formats use the JSON field names of the API.
 func (a *app) printStructured(v any) error {
@@ -104,96 +107,6 @@ func clearYAMLStyles(n *yaml.Node) {
 	}
 	for _, c := range n.Content {
 		clearYAMLStyles(c)
-	}
-}
-
-// table is a table in the style of patronictl.
-type table struct {
-	head []string
-	rows [][]string
-	// defaultCols limits the width if the output is not a terminal. With 0, each row stays on one line.
-	defaultCols int
-}
-
-// add appends a row. It escapes the cells, so that their text cannot break the table.
-func (t *table) add(cells ...string) { t.rows = append(t.rows, mapSlice(cells, escape.TableCell)) }
-
-// write prints the table. On a terminal, it narrows columns and wraps their cells to fit the width.
-// If that is impossible, it prints each row as a list.
-func (t *table) write(w io.Writer) {
-	width := make([]int, len(t.head))
-	minWidth := make([]int, len(t.head))
-	for _, row := range append([][]string{t.head}, t.rows...) {
-		for i, cell := range row {
-			width[i] = max(width[i], utf8.RuneCountInString(cell))
-			for _, word := range strings.Fields(cell) {
-				minWidth[i] = max(minWidth[i], min(utf8.RuneCountInString(word), minColumnWidth))
-			}
-		}
-	}
-	cols := t.defaultCols
-	if p, ok := w.(*outputBuffer); ok && p.cols > 0 {
-		cols = p.cols
-	}
-	if cols > 0 {
-		if width = fitColumns(width, minWidth, cols); width == nil {
-			t.writeAsList(w)
-			return
-		}
-	}
-	writeRow := func(row []string) {
-		cells, height := make([][]string, len(row)), 1
-		for i, cell := range row {
-			cells[i] = wrapText(cell, max(width[i], 1))
-			height = max(height, len(cells[i]))
-		}
-		for n := range height {
-			for i := range cells {
-				cell := ""
-				if n < len(cells[i]) {
-					cell = cells[i][n]
-				}
-				fmt.Fprintf(w, "| %s%s ", cell, strings.Repeat(" ", width[i]-utf8.RuneCountInString(cell)))
-			}
-			fmt.Fprintln(w, "|")
-		}
-	}
-	writeBorder := func() {
-		for _, n := range width {
-			fmt.Fprint(w, "+"+strings.Repeat("-", n+2))
-		}
-		fmt.Fprintln(w, "+")
-	}
-	writeBorder()
-	writeRow(t.head)
-	writeBorder()
-	for _, row := range t.rows {
-		writeRow(row)
-	}
-	if len(t.rows) > 0 {
-		writeBorder()
-	}
-}
-
-// minColumnWidth is the width, in characters, below which a column is not narrowed at the cost of
-// splitting a word.
-const minColumnWidth = 12
-
-// writeAsList prints each row as a block of lines with a heading and a value. It is for a table
-// that is too wide for the terminal.
-func (t *table) writeAsList(w io.Writer) {
-	labelWidth := 0
-	for _, cell := range t.head {
-		labelWidth = max(labelWidth, utf8.RuneCountInString(cell))
-	}
-	for i, row := range t.rows {
-		if i > 0 {
-			fmt.Fprintln(w)
-		}
-		for j, cell := range row {
-			fmt.Fprintf(w, "%s%s  %s\n",
-				t.head[j], strings.Repeat(" ", labelWidth-utf8.RuneCountInString(t.head[j])), cell)
-		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/quorate/quorate/internal/escape/escapetest"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
@@ -132,7 +133,8 @@ func TestOutputFitsTheTerminal(t *testing.T) {
 			for _, cols := range []int{0, 80} {
 				p := &outputBuffer{cols: cols}
 				p.WriteString(plain)
-				words[cols == 0] = strings.Join(strings.Fields(strings.Join(p.renderLines(), " ")), " ")
+				text := usererror.Unwrap(strings.Join(p.renderLines(), "\n"))
+				words[cols == 0] = strings.Join(strings.Fields(text), " ")
 			}
 			if words[true] != words[false] {
 				t.Errorf("wrapping changed the words, want the same words in both outputs:\n%s\n%s",

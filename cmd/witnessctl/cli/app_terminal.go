@@ -11,15 +11,41 @@ import (
 	"golang.org/x/term"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // outputBuffer collects the human-readable output of a command. On a terminal, the lines are
-// wrapped to its width and colored. Otherwise no line is wrapped, so that the output works with
-// grep.
+// wrapped to its width and colored. Otherwise only the summary lines that are longer than
+// [usererror.Width] are wrapped.
 type outputBuffer struct {
 	bytes.Buffer
 	cols     int // cols is the width of the terminal, or 0 for no limit.
 	useColor bool
+	// If hasDocument is set, the text from the offset documentStart on is a document.
+	hasDocument   bool
+	documentStart int
+}
+
+// startDocument marks the rest of the output as a document, such as YAML or a zone file. Its lines
+// are not summaries, and must stay whole when the output is redirected to a file.
+func startDocument(w io.Writer) {
+	if p, ok := w.(*outputBuffer); ok && !p.hasDocument {
+		p.hasDocument, p.documentStart = true, p.Len()
+	}
+}
+
+// limitSummaries returns the collected text, escaped, without any summary line that is longer than
+// [usererror.Width].
+func (p *outputBuffer) limitSummaries() string {
+	text, document := p.String(), ""
+	if p.hasDocument {
+		text, document = text[:p.documentStart], escape.Lines(text[p.documentStart:])
+	}
+	if p.cols > 0 && p.cols <= usererror.Width {
+		// The terminal sets a lower limit, and wrapping twice would leave ragged lines.
+		return usererror.Unwrap(escape.Lines(text)) + document
+	}
+	return escapeAndWrap(text) + document
 }
 
 // newOutputBuffer returns a buffer for output that will be written to out. It wraps and colors
@@ -42,7 +68,7 @@ func isColorEnabled() bool {
 // renderLines returns the collected text as lines that are escaped, wrapped and colored.
 func (p *outputBuffer) renderLines() []string {
 	var out []string
-	for _, line := range strings.Split(strings.TrimSuffix(escape.Lines(p.String()), "\n"), "\n") {
+	for _, line := range strings.Split(strings.TrimSuffix(p.limitSummaries(), "\n"), "\n") {
 		out = append(out, wrapLine(line, p.cols)...)
 	}
 	if p.useColor {

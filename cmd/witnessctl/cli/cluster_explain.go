@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
@@ -84,6 +85,10 @@ func (a *app) showHistory(c *cobra.Command) action {
 	}
 }
 
+// timelineBarColumn is the column at which the bars of a timeline start. The text of a phase
+// continues there if it is too long for one line.
+const timelineBarColumn = 24
+
 // writeTransitionDetail prints the timeline of one failover or switchover, the rules that changed
 // in each phase, and the related events.
 func writeTransitionDetail(w io.Writer, name string, transition *timeline.TransitionDetail) {
@@ -91,7 +96,16 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 	for i := range transition.Phases {
 		transition.Phases[i].Text = withoutRepeatedError(withoutRepeatedSteps(transition.Phases[i].Text, seen), seen)
 	}
-	_ = timeline.Write(w, transition.Transition, name) // A write to the output buffer cannot fail.
+	var phases strings.Builder
+	_ = timeline.Write(&phases, transition.Transition, name) // A write to a builder cannot fail.
+	margin := strings.Repeat(" ", timelineBarColumn)
+	for line := range strings.Lines(phases.String()) {
+		line = strings.TrimSuffix(line, "\n")
+		if strings.HasPrefix(line, " ") { // The heading is wrapped like any other summary.
+			line = strings.Join(usererror.Break(line, usererror.Width, len(margin)), "\n"+margin)
+		}
+		fmt.Fprintln(w, line)
+	}
 	shown := map[string]api.Finding{}
 	for _, p := range transition.Phases {
 		changed := slices.DeleteFunc(slices.Clone(p.Findings), func(f api.Finding) bool { return shown[f.Rule] == f })
@@ -111,7 +125,7 @@ func writeTransitionDetail(w io.Writer, name string, transition *timeline.Transi
 	}
 	for _, ev := range transition.Events {
 		ev.Text = withoutRepeatedError(withoutRepeatedSteps(ev.Text, seen), seen)
-		fmt.Fprintln(w, formatEvent(ev))
+		fmt.Fprintln(w, usererror.Wrap(formatEvent(ev)))
 	}
 }
 

@@ -357,7 +357,10 @@ func (a *app) printConfig(ctx context.Context, _ []string) error {
 	if err != nil {
 		return err
 	}
-	return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "# version %d\n%s", body.Version, raw) })
+	return a.print(body, func(w io.Writer) {
+		startDocument(w)
+		fmt.Fprintf(w, "# version %d\n%s", body.Version, raw)
+	})
 }
 
 // fetchConfig returns the current configuration and its version.

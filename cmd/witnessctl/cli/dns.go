@@ -161,7 +161,10 @@ func (a *app) showZone(ctx context.Context, args []string) error {
 	if err := a.send(ctx, request, &raw); err != nil {
 		return err
 	}
-	return a.print(map[string]string{"zone": args[0], "text": string(raw)}, func(w io.Writer) { _, _ = w.Write(raw) })
+	return a.print(map[string]string{"zone": args[0], "text": string(raw)}, func(w io.Writer) {
+		startDocument(w)
+		_, _ = w.Write(raw)
+	})
 }
 
 func writeZones(w io.Writer, body *adminapi.ZonesBody) {

@@ -41,6 +41,7 @@ func (a *app) exportRecords(ctx context.Context, args []string) error {
 	}
 	text := view.Export(z)
 	return a.print(map[string]any{"zone": z.Name, "version": version, "records": text}, func(w io.Writer) {
+		startDocument(w)
 		fmt.Fprintf(w, "; static records of zone %s, configuration version %d\n%s", z.Name, version, text)
 	})
 }
@@ -108,10 +109,10 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	isTableFormat := a.format == formatTable
 	if isTableFormat {
 		for _, line := range result.Skipped {
-			fmt.Fprintln(a.out, escape.Line(line))
+			fmt.Fprintln(newEscapingWriter(a.out), escape.Line(line))
 		}
 		for _, ch := range result.Changes {
-			fmt.Fprintln(a.out, escape.Line(ch.String()))
+			fmt.Fprintln(newEscapingWriter(a.out), escape.Line(ch.String()))
 		}
 	}
 	changeCount := formatCount(len(result.Changes), "change")

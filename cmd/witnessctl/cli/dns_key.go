@@ -165,6 +165,7 @@ func printDS(a *app, zone string, key dnsfailover.SigningKey) error {
 	}
 	return a.print(map[string]string{"zone": zone, "ds": record}, func(w io.Writer) {
 		if record != "" {
+			startDocument(w)
 			_, _ = fmt.Fprintln(w, record)
 		}
 	})
@@ -228,7 +229,8 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 	for _, k := range body.Keys {
 		switch {
 		case k.DS != "" && k.Stage == "ready":
-			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
+			// The record is on an indented line, which is never wrapped.
+			fmt.Fprintf(w, "Add this DS record to the parent zone:\n  %s\n", k.DS)
 		case k.DS != "" && k.Stage == "incoming":
 			// If the DS record were added too early, resolvers would treat the zone as forged.
 			writeLinesf(w, "Do not add the DS record yet, or DNSSEC validation could fail. Wait %s, and then add "+

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
@@ -56,7 +57,7 @@ func (a *app) showEvents(c *cobra.Command) action {
 
 func writeEvents(w io.Writer, events []*api.Event) {
 	for _, ev := range events {
-		fmt.Fprintln(w, formatEvent(ev))
+		fmt.Fprintln(w, usererror.Wrap(formatEvent(ev)))
 	}
 }
 
@@ -107,7 +108,7 @@ var errOutputClosed = errors.New("standard output is closed")
 // document.
 func (a *app) printEvent(ev *api.Event) error {
 	if a.format == formatTable {
-		if _, err := fmt.Fprintln(a.out, escape.Line(formatEvent(ev))); err != nil {
+		if _, err := fmt.Fprintln(a.out, usererror.Wrap(escape.Line(formatEvent(ev)))); err != nil {
 			return errOutputClosed
 		}
 		return nil

@@ -34,7 +34,7 @@ func Main(v string) {
 // Run runs one command line and returns its exit code, such as [ExitOK]. args does not include the
 // name of the program. Errors are printed to stderr.
 func Run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	a := &app{stdin: stdin, out: stdout, err: newEscapingWriter(stderr)}
+	a := &app{stdin: stdin, out: stdout, err: newEscapingWriter(stderr), log: stderr}
 	root := newRoot(a)
 	root.SetArgs(args)
 	root.SetIn(stdin)

@@ -133,7 +133,7 @@ func (a *app) runDrill(c *cobra.Command) action {
 			return fmt.Errorf("the drill did not pass (result: %s). Reason: %s", verdict, why)
 		}
 		if a.format == formatTable {
-			fmt.Fprintf(a.out, "The drill passed. Save the report with `witnessctl report %d > report.html`.\n",
+			writeLinesf(a.out, "The drill passed. Save the report with `witnessctl report %d > report.html`.\n",
 				started.ID)
 		}
 		return nil

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -227,7 +228,7 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 // writeStepTable prints the steps of an execution. Start times are relative to the execution's
 // start.
 func writeStepTable(w io.Writer, body *api.ExecutionBody) {
-	t := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}
+	t := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}, endsWithMessage: true}
 	for _, s := range body.Execution.Steps {
 		start, duration := "-", "-"
 		// Dispatched is false for a step that has not started, or that a precondition has refused.
@@ -457,13 +458,13 @@ func (n stepPrinter) printSteps(body *api.ExecutionBody, minWait time.Duration) 
 			state = s.State
 		}
 		detail := cmp.Or(body.Waiting[s.ID], s.Outcome.Text)
-		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, state, detail)
+		line := fmt.Sprintf("  %-24s %s: %s", s.ID, state, detail)
 		if _, known := n.firstSeen[line]; !known && detail != "" {
 			n.firstSeen[line] = time.Now()
 		}
 		if seenAt := n.firstSeen[line]; !seenAt.IsZero() && (s.HasEnded() || time.Since(seenAt) >= minWait) {
 			n.firstSeen[line] = time.Time{}
-			fmt.Fprint(n, line)
+			fmt.Fprintln(n, usererror.Wrap(line))
 		}
 	}
 }

@@ -124,6 +124,7 @@ func (a *app) showPlan(c *cobra.Command) action {
 		}
 		return sendAndPrint(ctx, a, getCall(apiPath("plans", args[0]), params),
 			func(w io.Writer, body *adminapi.PlanBody) {
+				startDocument(w)
 				p := body.Plan
 				if slices.Contains(p.Clusters, p.Name) {
 					fmt.Fprintf(w, "# Quorate generated this recovery plan for cluster %s. "+

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
@@ -82,16 +82,25 @@ func replayTranscript(t *testing.T, script string) string {
 				fmt.Fprintln(&out)
 			}
 			fmt.Fprintln(&out, line)
-			out.WriteString(fx.runCommand(strings.TrimPrefix(line, "$ witnessctl")))
+			out.WriteString(fx.runCommandVerbatim(strings.TrimPrefix(line, "$ witnessctl")))
 		}
 	}
 	return out.String()
 }
 
-// runCommand runs one command line in transcript syntax, while the simulated leader reacts to
-// changes. It returns the output in transcript form, with placeholders for the values that differ
-// between runs.
+// runCommand is like runCommandVerbatim, but joins wrapped lines, so that a test can search the
+// output for a phrase.
 func (fx *fixture) runCommand(line string) string {
+	return usererror.Unwrap(wrappedErrorPattern.ReplaceAllString(fx.runCommandVerbatim(line), "\n$1"))
+}
+
+// wrappedErrorPattern matches the start of a continuation line in the error output of a transcript.
+var wrappedErrorPattern = regexp.MustCompile(`\n! ( +\.\.\. )`)
+
+// runCommandVerbatim runs one command line in transcript syntax, while the simulated leader reacts
+// to changes. It returns the output in transcript form, with placeholders for the values that
+// differ between runs.
+func (fx *fixture) runCommandVerbatim(line string) string {
 	line, input, _ := strings.Cut(line, " < ")
 	args := splitWords(line)
 	for i := range args {
@@ -108,7 +117,7 @@ func (fx *fixture) runCommand(line string) string {
 	stop := fx.mem.RunOnChange(fx.runUntilIdle)
 	code := Run(ctx, args, strings.NewReader(strings.ReplaceAll(input, `\n`, "\n")), &stdout, &stderr)
 	stop()
-	checkFirstLines(fx.t, args, stdout.String(), stderr.String())
+	checkSummaryWidths(fx.t, args, stdout.String(), stderr.String())
 	out.Write(stdout.Bytes())
 	for line := range strings.Lines(stderr.String()) {
 		out.WriteString("! " + line)
@@ -123,33 +132,6 @@ func (fx *fixture) runCommand(line string) string {
 		text = strings.ReplaceAll(text, strings.TrimPrefix(url, "http://"), "$"+name)
 	}
 	return text
-}
-
-// summaryPattern matches the first line of a finding, a forecast or the result of a dry run.
-var summaryPattern = regexp.MustCompile(`(?m)^(advice |ERROR witness-|warning:? |If |dry run: |\? |… ).*`)
-
-// checkFirstLines fails if the first line of an error, of the output of `witnessctl status`, or of a
-// result that matches summaryPattern is too long. An error starts with the name of the program, and
-// can come after a warning or a progress message.
-func checkFirstLines(t testing.TB, args []string, stdout, stderr string) {
-	t.Helper()
-	const limit = 100
-	firstLines := summaryPattern.FindAllString(stdout, -1)
-	for _, line := range strings.Split(stderr, "\n") {
-		if strings.HasPrefix(line, ProgramName+": ") {
-			firstLines = append(firstLines, line)
-		}
-	}
-	if c, _, err := newRoot(&app{}).Find(args); err == nil && c.CommandPath() == ProgramName+" status" {
-		line, _, _ := strings.Cut(stdout, "\n")
-		firstLines = append(firstLines, line)
-	}
-	for _, line := range firstLines {
-		if n := utf8.RuneCountInString(line); n > limit {
-			t.Errorf("%s %s: the first line has %d characters, and the limit is %d:\n%s",
-				ProgramName, strings.Join(args, " "), n, limit, line)
-		}
-	}
 }
 
 // splitWords splits a line at white space. Single quotes keep words together.

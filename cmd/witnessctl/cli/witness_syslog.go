@@ -59,7 +59,7 @@ func (a *app) forwardKernelLog(ctx context.Context, args []string) error {
 		server: to,
 		host:   host,
 		uptime: readUptime,
-		log:    escape.NewLogger(a.err, slog.LevelInfo, false),
+		log:    escape.NewLogger(a.log, slog.LevelInfo, false),
 	}).run(ctx, a.stdin)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/setup"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/membership/appliance"
 )
 
@@ -69,7 +70,7 @@ func bootstrapWitnessCluster(ctx context.Context, s *settings.Settings, address 
 	}
 	var output bytes.Buffer
 	if code := cli.Run(ctx, args, strings.NewReader(""), &output, &output); code != cli.ExitOK {
-		return nil, errors.Join(errors.New(output.String()), os.RemoveAll(clientDir))
+		return nil, errors.Join(errors.New(usererror.Unwrap(output.String())), os.RemoveAll(clientDir))
 	}
 	archive, err := zipDirectory(clientDir)
 	return archive, errors.Join(err, os.RemoveAll(clientDir))

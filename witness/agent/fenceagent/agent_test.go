@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape/escapetest"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
@@ -372,7 +373,7 @@ func TestHostileText(t *testing.T) {
 			var out strings.Builder
 			Run(t.Context(), "dev", strings.Fields("--url "+server.URL+" --action "+action), nil, &out, &out)
 			err := escapetest.Check(out.String())
-			isOneLine := strings.Count(out.String(), "\n") == 1
+			isOneLine := strings.Count(usererror.Unwrap(out.String()), "\n") == 1
 			if err != nil || !isOneLine || !strings.Contains(out.String(), "Q!z") {
 				t.Errorf("%s: %q: %v", action, out.String(), err)
 			}

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // These are the exit codes of a fence agent.
@@ -35,7 +36,7 @@ var hostname = os.Hostname
 func Run(ctx context.Context, version string, argv []string, in io.Reader, out, errs io.Writer) int {
 	// Pacemaker logs both streams, so both are escaped.
 	out = escape.NewWriter(out, escape.Lines)
-	errs = escape.NewWriter(errs, escape.Lines)
+	errs = escape.NewWriter(errs, func(text string) string { return usererror.WrapSummaries(escape.Lines(text)) })
 	fail := func(err error) int {
 		fmt.Fprintln(errs, "fence_witness:", err)
 		return exitFail

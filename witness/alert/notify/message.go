@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/alert"
 )
 
@@ -104,13 +106,39 @@ func (s sender) buildMessage(a *alert.Alert, d alert.Delivery) *message {
 }
 
 // setText sets the title to "[tags] summary (witness cluster)", and the body to the lines. It
-// escapes control characters in both.
+// escapes control characters in both. A title that is too long is shortened, and the body then has
+// the complete title after its first line.
 func (m *message) setText(tags []string, summary string, lines []string) {
 	for i := range lines {
 		lines[i] = escape.Line(lines[i])
 	}
-	m.title = escape.Line(fmt.Sprintf("[%s] %s (%s)", strings.Join(tags, ", "), summary, m.witnessCluster))
+	prefix, suffix := "["+strings.Join(tags, ", ")+"] ", escape.Line(" ("+m.witnessCluster+")")
+	summary = escape.Line(summary)
+	m.title = prefix + summary + suffix
+	if excess := utf8.RuneCountInString(m.title) - usererror.Width; excess > 0 {
+		lines = slices.Insert(lines, min(1, len(lines)), "Alert: "+m.title)
+		m.title = shorten(prefix+shortenProblem(summary, excess)+suffix, usererror.Width)
+	}
 	m.body = strings.Join(lines, "\n")
+}
+
+// minProblemWidth is the number of characters that a title keeps of the description of a problem.
+const minProblemWidth = 40
+
+// shortenProblem removes up to excess characters from a summary of the form "problem: name". It
+// keeps the name, because that distinguishes the alert from others of its kind.
+func shortenProblem(summary string, excess int) string {
+	problem, _, _ := strings.Cut(summary, ": ")
+	limit := max(utf8.RuneCountInString(problem)-excess, minProblemWidth)
+	return shorten(problem, limit) + summary[len(problem):]
+}
+
+// shorten returns text with at most limit characters. A shortened text ends with an ellipsis.
+func shorten(text string, limit int) string {
+	if runes := []rune(text); len(runes) > limit {
+		return string(runes[:limit-1]) + "…"
+	}
+	return text
 }
 
 // bodyLines returns the body of the message for an alert: its worst condition, its times and
