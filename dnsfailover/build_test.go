@@ -135,7 +135,7 @@ func TestBuildOmitsInvalidEntries(t *testing.T) {
 			`example.test. appears twice`,
 		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `unknown value "sometimes". `+
 			`The setting is ignored for the DNS name of the primary`,
-		"requires a fallback address, but none is set",
+		"requires a fallback address, but the primary DNS name has none",
 	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")
@@ -248,7 +248,7 @@ func TestBuildReportsAllErrors(t *testing.T) {
 			"not allowed at the zone apex",
 			"exactly one value",
 			"cannot be stored in a zone",
-			"set in the `ns` list",
+			"in the zone's `ns` list",
 			"not an IPv6 address",
 			"line break",
 			"s.a.test. SRV",

@@ -143,8 +143,8 @@ func (b *clusterBuilder) sanitizePolicy(role string, policy RolePolicy) RolePoli
 			*value = ""
 		}
 		if *value == PolicyFixed && len(policy.Fallback) == 0 {
-			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s: fixed` requires a fallback address, but none is "+
-				"set. Until you set one, `%[2]s` is ignored for the DNS name of the %[3]s",
+			b.errs = append(b.errs, fmt.Errorf("cluster %q: `%s: fixed` requires a fallback address, but the %[3]s "+
+				"DNS name has none. The setting is ignored until you add one",
 				b.view.Name, field, role))
 			*value = ""
 		}

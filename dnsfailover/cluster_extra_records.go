@@ -80,9 +80,9 @@ func (b *clusterBuilder) mergeSet(sets []RRset, rs RRset) []RRset {
 	case rs.Type == dns.TypeTXT:
 		sets[at].Values = append(sets[at].Values, rs.Values...)
 	case rs.Type == dns.TypeSRV && rs.Role == rolePrimary:
-		b.errs = append(b.errs, fmt.Errorf("cluster %s: the SRV record %s cannot be set in `dns_records`. "+
-			"Quorate generates this SRV record from the members' ports. "+
-			"Set the port of each member instead", b.view.Name, rs.Name))
+		b.errs = append(b.errs, fmt.Errorf("cluster %s: `dns_records` contains an SRV record that Quorate already "+
+			"generates. Remove the record %s from `dns_records`, and set the port of each member instead",
+			b.view.Name, rs.Name))
 	}
 	return sets
 }

@@ -205,8 +205,8 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 		sep = sep || k.SEP && !k.PublishOnly
 	}
 	if len(errs) == 0 && !sep {
-		errs = append(errs, errors.New("the zone has no active key-signing key. "+
-			"In witnessd.yaml, set `ksk: true` on a key under `dns.keys`, and remove `publish_only` from that key"))
+		errs = append(errs, errors.New("the zone has no active key-signing key. In witnessd.yaml, one key under "+
+			"`dns.keys` must have `ksk: true` and must not have `publish_only`"))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)

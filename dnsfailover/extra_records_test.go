@@ -103,8 +103,8 @@ func TestClusterDataErrors(t *testing.T) {
 		"pg1: `dns_records` key \"a b MX\"",
 		"CNAME cannot coexist with other records at primary.pg.example.test.",
 		"pg1: invalid MX record in `dns_records`. Cause: value \"mail\" cannot be parsed: bad MX Pref: \"mail\"\n",
-		"the SRV record _postgresql._tcp.primary.pg.example.test. cannot be set in `dns_records`. " +
-			"Quorate generates this SRV record from the members' ports",
+		"`dns_records` contains an SRV record that Quorate already generates. " +
+			"Remove the record _postgresql._tcp.primary.pg.example.test. from `dns_records`",
 		"pg2: `dns_records` key \"WHAT\"",
 		"pg2: invalid x CNAME record in `dns_records`. Cause: value \"b b\"",
 		"coexist with other records at x.primary.pg.example.test.",

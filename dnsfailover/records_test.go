@@ -153,7 +153,7 @@ z TXT ( "x"
 		15: "",
 		16: "CNAME cannot coexist",
 		17: "outside the zone",
-		18: "set in the `ns` list",
+		18: "in the zone's `ns` list",
 		19: "allowed only as the first label",
 		20: "is unexpected text",
 		21: "DNSSEC",

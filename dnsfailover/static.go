@@ -135,7 +135,8 @@ func checkType(zone *Zone, rs *RRset) error {
 		inside := func(ns NameServer) bool { return ns.Name == rs.Name }
 		if slices.ContainsFunc(zone.NS, inside) {
 			return errors.New(
-				"the address of a name server must be set in the `ns` list of the zone, not as a separate record",
+				"this name belongs to a name server of the zone. Remove the record, and set the server's address in " +
+					"the zone's `ns` list",
 			)
 		}
 	}

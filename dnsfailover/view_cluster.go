@@ -178,8 +178,8 @@ func (z *Zone) dropReservedRecords() error {
 			}
 		}
 		if c != nil {
-			err := fmt.Errorf("record %s %s cannot be served. "+
-				"The names below %s are reserved for the records that Quorate generates for a cluster",
+			err := fmt.Errorf("record %s %s cannot be served. Quorate reserves the domain %s for a cluster's own "+
+				"records. Move the record out of that domain",
 				rs.Name, typeName(rs.Type), c.domainName())
 			errs = append(errs, err)
 		}
@@ -195,9 +195,9 @@ func (z *Zone) dropReservedServerAddrs() error {
 	for i := range z.NS {
 		if c := z.enclosingCluster(z.NS[i].Name); c != nil {
 			z.NS[i].Addrs = nil
-			errs = append(errs, fmt.Errorf("name server %s gets no address record. The names below %s are reserved "+
-				"for the DNS records of a database cluster. Give the name server a name outside that "+
-				"domain", z.NS[i].Name, c.domainName()))
+			errs = append(errs, fmt.Errorf("the address of name server %s is not served. Quorate reserves the domain "+
+				"%s for a cluster's own records. Give the name server a name outside that domain",
+				z.NS[i].Name, c.domainName()))
 		}
 	}
 	return errors.Join(errs...)

@@ -80,7 +80,7 @@ func TestHostAlreadyOff(t *testing.T) {
 func TestCommandNeverAccepted(t *testing.T) {
 	m := &scriptedDevice{state: constantState(fencing.PowerOff), offErr: func(int) error { return errors.New("503") }}
 	r := powerOff(t, fencing.Level{m})
-	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "no power-off command is known to have taken") {
+	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "whether its power-off command caused that") {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
 }

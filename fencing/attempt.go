@@ -349,8 +349,8 @@ func (a *attempt) failureError(cause error) error {
 			cause, cmp.Or(clipText(a.lastReading.Raw, maxText), "unknown"), a.commandCount)
 	}
 	if a.want == PowerOff && a.lastReading.State == PowerOff && a.effect == effectNone {
-		cause = fmt.Errorf("%w. The device reports off, but no power-off command is known to have taken effect. "+
-			"The host may just be rebooting and could start again", cause)
+		cause = fmt.Errorf("%w. The device reports off, but Quorate cannot tell whether its power-off command caused "+
+			"that. The host may just be rebooting and could start again", cause)
 	}
 	state := string(a.lastReading.State)
 	if a.lastReading.State == PowerTransition {

@@ -95,8 +95,8 @@ func (a *attempt) trySkipLinger(ctx context.Context) {
 	sameBoot := a.lastReading.BootTime.Sub(history.BootTime).Abs() <= bootTimeTolerance
 	if a.lastReading.State == PowerOff && sameBoot && history.HostUnreachable(ctx) {
 		a.evidence.SkippedLinger = true
-		a.evidence.recordStep("skipped the usual wait to see that the host stays off. The host is unreachable, "+
-			"and the device, which passed an earlier test, reports off", nil)
+		a.evidence.recordStep("skipped the usual wait to see that the host stays off. The device reports off, and "+
+			"the host is unreachable. The device also passed an earlier test", nil)
 	}
 }
 

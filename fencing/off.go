@@ -59,14 +59,15 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 			"%s is confirmed off. Fencing level %d (%s) reported off %s.",
 			host.Name, i+1, joinDeviceNames(level), describeConfirmation(runs)))
 	}
-	refused, unknown := "was not powered off and may still be running", "may still be running"
+	refused := "no fence device accepted the power-off, so " + host.Name + " may still be running"
+	unknown := "may still be running"
 	if op.hasOnlyStorageFailures() {
-		refused = "was not fenced and may still write to its storage"
+		refused = host.Name + " was not fenced and may still write to its storage"
 		unknown = "may still write to its storage"
 	}
 	if !op.commandSent {
 		return op.buildResult(Refused, EvidenceUnknown, 0, fmt.Sprintf(
-			"%s %s. %s.%s", host.Name, refused, op.describeFailures(), op.operatorAdvice()))
+			"%s. %s.%s", refused, op.describeFailures(), op.operatorAdvice()))
 	}
 	result := op.buildResult(Unknown, EvidenceUnknown, 0, fmt.Sprintf(
 		"%s %s. %s.%s", host.Name, unknown, op.describeFailures(), op.operatorAdvice()))
@@ -194,8 +195,7 @@ func (op *operation) operatorAdvice() string {
 			"from the network."
 	}
 	if op.misconfigured != "" {
-		advice += " Resolve the problem with device " + op.misconfigured + ", then fence again." +
-			" The cause may be the device settings or the privileges of the device's user."
+		advice += " Resolve the problem with device " + op.misconfigured + ", then fence again."
 	}
 	onlyPassive := op.passiveFailures > 0 && op.passiveFailures == len(op.failureReasons)
 	switch {
@@ -239,8 +239,8 @@ func (op *operation) confirmLevel(runs []*deviceRun) (EvidenceKind, bool) {
 			kind = EvidenceStorage
 		default:
 			op.failureReasons = append(op.failureReasons,
-				fmt.Sprintf("Device %s (fencing level %d) reports off. This does not count as fencing because "+
-					"of an internal error in Quorate. Please report this bug (missing evidence kind)",
+				fmt.Sprintf("Device %s (fencing level %d) reports off. Quorate cannot accept that result because of "+
+					"an internal error. Please report this bug and quote \"missing evidence kind\"",
 					r.evidence.Device, r.evidence.Level))
 			return EvidenceUnknown, false
 		}
@@ -270,7 +270,7 @@ func describeConfirmation(runs []*deviceRun) string {
 	if watched {
 		return fmt.Sprintf("for the required %v, including time before the power-off command was sent", linger)
 	}
-	return fmt.Sprintf("for %v after the command", linger)
+	return fmt.Sprintf("continuously for %v after the command", linger)
 }
 
 // buildResult waits until all devices are closed, completes the evidence with its times, and

@@ -148,7 +148,7 @@ func TestOutcomes(t *testing.T) {
 			fencing.Unknown,
 			50 * ms,
 			1,
-			"does not count as fencing because of an internal error",
+			"cannot accept that result because of an internal error",
 		},
 		"transition for ever": {
 			&scriptedDevice{state: constantState(fencing.PowerTransition)},

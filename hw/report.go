@@ -156,8 +156,8 @@ func findDiskProblems(disk *Disk) []HardwareProblem {
 		out = append(out, HardwareProblem{
 			Severe: true,
 			Text:   "the data directory is read-only, so the witness cannot vote and serves only reads",
-			NextStep: "check the kernel log for disk errors. If the disk has failed, replace the disk and add this " +
-				"witness to the witness cluster again:",
+			NextStep: "if the disk has failed, replace it and add this witness to the witness cluster again. To find " +
+				"out, check the kernel log for disk errors:",
 			Command: "dmesg --level=err,warn",
 		})
 	}

@@ -105,8 +105,8 @@ func (tx *applier) checkConfig(cfg *Config, confirmedLosses []string) *entry.Err
 	}
 	if names := host.UnconfirmedLosses(tx.State.ConfigLosses(cfg), confirmedLosses); len(names) > 0 {
 		return entry.Refusedf(api.RuleConfigConfirm,
-			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. "+
-				"To apply it anyway, confirm each service by name",
+			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. To "+
+				"apply it anyway, confirm each service with `witnessctl apply --yes NAME`",
 			strings.Join(names, ", "))
 	}
 	return nil
@@ -184,9 +184,8 @@ func (tx *applier) applyReseal(cmd secret.Reseal) {
 		settings, ok := settingsByScope[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.DataKeyVersion() || tx.State.DataKeyVersion() == 0 {
 			tx.Err = entry.Errorf(entry.CodeInvalid,
-				"the device secrets were not re-encrypted. The encryption key or a device may have changed. "+
-					"The Raft leader retries automatically. "+
-					"Affected setting: `%s` of device %s", item.Setting, item.Device)
+				"the device secrets were not re-encrypted. The new value for `%s` of device %s is outdated, probably "+
+					"because the encryption key or the device has changed", item.Setting, item.Device)
 			return
 		}
 		if _, has := settings[item.Setting]; !has {

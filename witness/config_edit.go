@@ -261,8 +261,8 @@ func (s *State) earlierParts(part *ConfigPart) (edits []ConfigEdit, err *entry.E
 // version.
 func (s *State) staleBaseError(base uint64) *entry.Error {
 	return entry.Errorf(entry.CodeConflict,
-		"the configuration is now at version %d, but your change is based on version %d. "+
-			"Review the change with `witnessctl apply --dry-run`, and apply it again",
+		"the configuration has changed, so your change was not applied. It is now at version %d, but your change is "+
+			"based on version %d. Review the change with `witnessctl apply --dry-run`, and apply it again",
 		s.ConfigVersion, base)
 }
 

@@ -126,8 +126,9 @@ func validateTiers(v *host.Validator, cfg *Config) {
 			cluster.ApprovalTwoPerson)
 		v.OneOf(path+".alert_severity", tier.AlertSeverity, "", alert.Info, alert.Warning, alert.Critical)
 		if tier.BackupRetention > 0 && tier.BackupRetention < tier.MaxBackupAge {
-			v.Add(path+".backup_retention", "`backup_retention` of tier %q is shorter than its `max_backup_age`. "+
-				"The newest backup could be deleted before the next backup is due", tier.Name)
+			v.Add(path+".backup_retention", "`backup_retention` of tier %q is shorter than its `max_backup_age`. The "+
+				"newest backup could be deleted before the next backup is due. Increase `backup_retention` or reduce "+
+				"`max_backup_age`", tier.Name)
 		}
 		for _, duration := range [...]struct {
 			name string

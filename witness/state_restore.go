@@ -98,9 +98,9 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	format := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	last := time.UnixMilli(max(backupWall, s.Wall))
 	if now.Before(last.Add(-time.Minute)) { // Allow for a small difference between clocks.
-		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
-			"It is behind the last time recorded in the backup (%s). "+
-			"Correct the system clock, or pass the current time with --clock", format(now), format(last))
+		return 0, fmt.Errorf("cannot restore, because the clock is behind the time of the backup. The clock shows "+
+			"%s, but the backup is from %s. Correct the system clock, or pass the current time with "+
+			"--clock", format(now), format(last))
 	}
 	// The index grows by SerialsPerSecond for each second of wall time. No witness cluster commits
 	// entries that fast, so the result is above every index that an earlier cluster has reached.
@@ -111,8 +111,7 @@ func (s *State) RestoreIndex(now time.Time, backupWall int64) (uint64, error) {
 	}
 	reached := restoreIndexOrigin.Add(time.Duration(highest) * (time.Second / zone.SerialsPerSecond))
 	return 0, fmt.Errorf("cannot restore, because the clock (%s) is behind the time of a previous restore. "+
-		"Quorate derives DNS serial numbers from the time of a restore, so they would go backward. "+
-		"If the clock is wrong, correct it. If the clock is right, the previous restore "+
-		"may have used a future time. In that case, pass --clock with %s or later, even if that is in the future",
+		"Restoring now would make DNS serial numbers go backward. If the clock is wrong, correct it. If it is "+
+		"right, the previous restore may have used a future time. In that case, pass `--clock %s`",
 		format(now), format(reached.Add(time.Second)))
 }

@@ -44,8 +44,8 @@ func runDiskCommand(args []string) error {
 		"private key file for signing updates. The appliance accepts only updates signed with this key. "+
 			"Without this flag, the appliance cannot be updated over the network")
 	secureBootDir := f.String("secure-boot", "",
-		"directory with the Secure Boot keys that 'mkimage keys' created. "+
-			"These keys sign the image and are enrolled in the firmware")
+		"directory with the Secure Boot keys that 'mkimage keys' created. The image is signed with these keys, and "+
+			"its boot loader enrolls them in the firmware")
 	board := f.String("board", "",
 		"build an SD card image for the given board. Only rpi (Raspberry Pi) is supported. Run 'image/rpi.sh "+
 			"out/rpi' first")

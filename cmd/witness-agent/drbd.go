@@ -99,7 +99,7 @@ func fencePeer(ctx context.Context, handler drbd.Handler, path, name string) (dr
 			if err != nil {
 				return 0, err
 			}
-			return 0, fmt.Errorf("%w the lease %s", errNotHeld, name)
+			return 0, fmt.Errorf("%w the lease %q", errNotHeld, name)
 		}
 		return s.Epoch, nil
 	}

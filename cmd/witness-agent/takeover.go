@@ -55,8 +55,8 @@ Exit codes:
 				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "can run all resources that are currently running")
 			}
 			if len(stranded) > 0 {
-				return fmt.Errorf("%w. If the other nodes failed, Pacemaker would not run %s on %s. "+
-					"Run `crm_mon -1 --include=bans` to check for standby, maintenance mode, bans and failures",
+				return fmt.Errorf("%w. Pacemaker would not run %s on %s if the other nodes failed. Check this node "+
+					"for standby, maintenance mode, bans and failed resources with `crm_mon -1 --include=bans`",
 					errCannotTakeOver, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
 			}
 			return err

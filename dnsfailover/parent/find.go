@@ -24,8 +24,8 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 		return nil, err
 	}
 	if len(names) > maxServers {
-		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. "+
-			"List the servers to query in the setting `parent_servers`", len(names), maxServers)
+		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. Set "+
+			"`parent_servers` to a shorter list of these servers", len(names), maxServers)
 	}
 	var out []server
 	for _, name := range names {
@@ -49,9 +49,8 @@ func (a *Client) findParentServers(ctx context.Context, zone string) ([]server, 
 		}
 	}
 	if len(out) > maxServers {
-		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses. "+
-			"The witnesses query at most %d. List the servers to query in the setting "+
-			"`parent_servers`", len(out), maxServers)
+		return nil, fmt.Errorf("the parent zone has %d name server addresses, but the witnesses query at most %d. "+
+			"Set `parent_servers` to a shorter list of these servers", len(out), maxServers)
 	}
 	return out, nil
 }

@@ -90,10 +90,9 @@ func (p *cloudflare) findZone(ctx context.Context, name string) (string, error) 
 		return "", err
 	}
 	if len(response.Result) != 1 || response.Result[0].Name != name {
-		return "", p.errorf("cannot identify the Cloudflare zone. The API token can access %d zones named %s, but "+
-			"exactly one is required. Grant the token the permissions Zone Read and DNS Write for the zone, or set "+
-			"`zone_id`",
-			len(response.Result), name)
+		return "", p.errorf("cannot identify the zone %s. The API token has access to %d zones with that name. Give "+
+			"the token the permissions \"Zone Read\" and \"DNS Write\" for the zone, or set `zone_id`",
+			name, len(response.Result))
 	}
 	return response.Result[0].ID, nil
 }

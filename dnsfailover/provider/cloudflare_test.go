@@ -160,8 +160,8 @@ func TestCloudflareErrorMessages(t *testing.T) {
 		return err
 	}
 	for want, err := range map[string]error{
-		"is proxied":                             write(map[string]string{}, "corp.example", 0),
-		"can access 0 zones named other.example": write(map[string]string{}, "other.example", 0),
+		"is proxied": write(map[string]string{}, "corp.example", 0),
+		"other.example. The API token has access to 0": write(map[string]string{}, "other.example", 0),
 		"at least 60 s, or 30 s in Enterprise": write(map[string]string{"proxied": "true"}, "corp.example",
 			30*time.Second),
 	} {

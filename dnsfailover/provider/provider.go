@@ -172,9 +172,9 @@ func (t *Target) readState(ctx context.Context) (*targetState, error) {
 			number, hasPrefix := strings.CutPrefix(rr.Data, markerPrefix)
 			entry, err := strconv.ParseUint(number, 10, 64)
 			if !hasPrefix || err != nil {
-				return nil, fmt.Errorf("updates of the DNS record are blocked by a TXT record that Quorate did not "+
-					"create. Quorate needs the name %s.%s to track its own updates. Delete the TXT record at that "+
-					"name. Its current value is %.60q",
+				return nil, fmt.Errorf("the TXT record %s.%s has a value that Quorate did not write. Quorate uses "+
+					"this record to track its updates. Delete the TXT record so that updates can continue. Its "+
+					"current value is %.60q",
 					rr.Name, t.Zone, rr.Data)
 			}
 			out.hasMarker = true

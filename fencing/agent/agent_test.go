@@ -269,7 +269,7 @@ func TestCheck(t *testing.T) {
 	if err != nil || !ready.Ready() || ready.Reading.State != fencing.PowerOn {
 		t.Fatalf("%+v, %v", ready, err)
 	}
-	for _, want := range []string{"ipadr", "unassessed"} {
+	for _, want := range []string{"ipadr", "has not been assessed"} {
 		if !strings.Contains(strings.Join(ready.Warnings, "\n"), want) {
 			t.Errorf("no warning about %s: %q", want, ready.Warnings)
 		}

@@ -115,15 +115,15 @@ func New(c Config) (*Device, error) {
 		if slices.Contains(c.Plugs[:i], plug) {
 			problems.Add("plug: %q is listed twice", plug)
 		} else if !isPlainWord(plug) || strings.ContainsAny(plug, "=,") {
-			problems.Add("plug: %q is invalid. A plug must be one word without quotes, '=', ',' or special "+
-				"characters of the shell. It must not start with '-'", plug)
+			problems.Add("plug: %q is invalid. A plug must be one word and must not start with '-'. It must not "+
+				"contain quotes, '=', ',' or shell metacharacters", plug)
 		}
 	}
 	c.OffEvidence = cmp.Or(c.OffEvidence, profile.evidence)
 	isValidEvidence := c.OffEvidence == fencing.EvidenceObservedOff || c.OffEvidence == fencing.EvidenceFeedsOff
 	if profile.unsupportedReason == "" && !isValidEvidence {
-		problems.Add("evidence: %q is invalid. Use `%s` if the fence agent reports the power state of the host "+
-			"itself. Use `%s` if it reports the state of power outlets",
+		problems.Add("evidence: %q is invalid. This setting describes what the fence agent checks. Use `%s` if the "+
+			"agent checks the host's power state, or `%s` if it checks power outlets",
 			c.OffEvidence, fencing.EvidenceObservedOff, fencing.EvidenceFeedsOff)
 	}
 	if err := problems.Err(); err != nil {

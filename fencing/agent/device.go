@@ -303,13 +303,16 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	if reading.State == fencing.PowerUnknown {
 		ready.Errors = append(ready.Errors,
-			"the power state is unknown. A fence agent must exit with 0 for on or 2 for off, and any output must "+
-				"match that state. The fence agent returned: "+reading.Raw)
+			"the power state is unknown, because the fence agent gave an unexpected or contradictory result. Quorate "+
+				"expects exit code 0 for on or 2 for off, and output that agrees with the code. "+
+				"The result was "+reading.Raw)
 	}
 	// The profile rates the risk that this agent reports a power-off that did not happen. A medium
 	// risk can be avoided with the right settings. The other ratings are low, high and unassessed.
 	if d.profile.risk == riskMedium {
 		ready.AddWarning("%s has a known limitation. %s", d.config.Agent, d.profile.riskReason)
+	} else if d.profile.risk == riskUnassessed {
+		ready.AddWarning("the fence agent %s has not been assessed. %s", d.config.Agent, d.profile.riskReason)
 	} else if d.profile.risk != riskLow {
 		ready.AddWarning("%s may report a power-off that did not happen (risk: %s). %s",
 			d.config.Agent, d.profile.risk, d.profile.riskReason)

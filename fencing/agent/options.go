@@ -129,8 +129,8 @@ func (t agentProfile) checkOptions(problems *options.Errors, options map[string]
 			problems.Add("option.%s=%s is not allowed. It would prevent Quorate from confirming a power-off. "+
 				"Remove the option", name, value)
 		case !slices.Contains(freeTextOptions, normalized) && !isPlainWord(value):
-			problems.Add("option.%s must be one word. The fence agent may put the value on a command line. "+
-				"Remove spaces, quotes, special characters of the shell, and a leading '-'", name)
+			problems.Add("option.%s must be one word, because the fence agent may use it in a shell command. Remove "+
+				"any spaces, quotes, shell metacharacters and leading '-'", name)
 		}
 	}
 }

@@ -52,15 +52,14 @@ var (
 	}
 	bladeProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, parallel: true, needsListCheck: true,
-		riskReason: "This agent treats every response other than \"on\" as \"off\". " +
-			"It reports even a nonexistent blade as off. Quorate detects that case by checking that the enclosure " +
-			"lists the blade",
+		riskReason: "This agent treats every response other than \"on\" as \"off\". It even reports a nonexistent " +
+			"blade as off, so Quorate also checks that the blade exists",
 	}
 	machineProfile = agentProfile{evidence: fencing.EvidenceObservedOff, risk: riskLow}
 	ipmiProfile    = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium, restrictedOptions: []string{"method"},
-		riskReason: "With the option method=cycle, this agent cannot confirm that the host was off. " +
-			"Quorate does not allow that option, so no action is needed",
+		riskReason: "No action is needed, because Quorate does not allow the affected option, method=cycle. With " +
+			"that option, the agent could not confirm a power-off",
 	}
 	cloudProfile = agentProfile{
 		evidence: fencing.EvidenceObservedOff, risk: riskMedium,
@@ -172,8 +171,8 @@ func lookupProfile(name string) agentProfile {
 	return agentProfile{
 		evidence: fencing.EvidenceObservedOff,
 		risk:     riskUnassessed,
-		riskReason: "This agent has not been assessed for Quorate. " +
-			"Power the host off and on manually, and check that the agent reports each state correctly",
+		riskReason: "It might report a power-off that did not happen. Power the host off and on manually, and check " +
+			"that the agent reports each state correctly",
 	}
 }
 

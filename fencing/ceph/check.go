@@ -24,8 +24,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	r := fencing.Readiness{Reading: d.readState(ctx, m)}
 	if r.Reading.State == fencing.PowerTransition {
-		r.AddWarning("the host is at least partly blocklisted in Ceph, but is not confirmed as fenced. Review the "+
-			"entries with `ceph osd blocklist ls`. Details: %s", r.Reading.Raw)
+		r.AddWarning("a Ceph blocklist entry affects the host, but the host is not confirmed as fenced. Reason: %s. "+
+			"Review the entries with `ceph osd blocklist ls`", r.Reading.Raw)
 	}
 	peers, err := d.listSessions(ctx)
 	errs := []error{err, d.checkCoverage(peers), d.checkHarmless(ctx, peers)}
@@ -60,8 +60,7 @@ func (d *Device) describePeers(r *fencing.Readiness, peers []peer) {
 	for _, client := range d.clients {
 		if !slices.ContainsFunc(peers, func(p peer) bool { return p.user == client }) {
 			r.Unverified = append(r.Unverified, fmt.Sprintf("the setting `addresses` was not verified, because the "+
-				"cephx user %s is not connected to Ceph. "+
-				"Repeat this check while the host uses its storage", client))
+				"host's cephx user %s is not connected. Repeat this check while the host is connected to Ceph", client))
 		}
 	}
 	var others []string
@@ -91,8 +90,8 @@ func (d *Device) probeDaemons(ctx context.Context, m *osdMap, r *fencing.Readine
 		func() error {
 			err := d.probeManager(ctx, m, pools)
 			if err != nil && !m.hasDownOSD() && !isPermanent(err) {
-				r.AddWarning("Quorate cannot read the state of the placement groups from a Ceph manager. "+
-					"Without it, fencing cannot be confirmed while an OSD is down. Details: %s", summarizeError(err))
+				r.AddWarning("Quorate cannot read the placement group (PG) states from a Ceph manager. It needs them "+
+					"to confirm fencing while an OSD is down. Details: %s", summarizeError(err))
 				return nil
 			}
 			return err

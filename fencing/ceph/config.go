@@ -99,9 +99,8 @@ func New(c Config) (*Device, error) {
 		d.clients = append(d.clients, parseUser(errs, "clients", name))
 	}
 	if slices.Contains(d.clients, c.User) {
-		errs.Add("clients: %s is also set as `user`. A host that shares the witnesses' cephx user could unfence "+
-			"itself. "+
-			"Create a separate user for the witnesses", c.User)
+		errs.Add("clients: %s is also the witnesses' own cephx user (setting `user`). A fenced host could use it to "+
+			"unfence itself. Create a separate user for the witnesses", c.User)
 	}
 	d.configureTransports(errs)
 	if err := errs.Err(); err != nil {
@@ -150,8 +149,8 @@ func parseAddresses(errs *options.Errors, list string) (addresses []netip.Addr) 
 	for _, text := range splitLimitedList(errs, "addresses", list) {
 		ip, err := netip.ParseAddr(text)
 		if err != nil || ip.Zone() != "" || !ip.IsGlobalUnicast() {
-			errs.Add("addresses: %q is not the IP address of a host. Use a plain IP address, such as 10.0.1.21, "+
-				"instead of a name, a network or an address with a port", text)
+			errs.Add("addresses: %q is not the IP address of a host. Use a plain IP address, such as 10.0.1.21. Host "+
+				"names, networks and ports are not allowed", text)
 		} else if !slices.Contains(addresses, ip.Unmap()) {
 			addresses = append(addresses, ip.Unmap())
 		}

@@ -191,8 +191,8 @@ func (d *Device) confirmPeering(ctx context.Context, m *osdMap, pools map[int]bo
 		hasPeered := slices.Contains(states, "active") || slices.Contains(states, "peered")
 		usesDownOSD := slices.ContainsFunc(group.Acting, func(id int) bool { return !isUp[id] })
 		if !hasPeered || usesDownOSD || slices.Contains(states, "stale") {
-			return fmt.Errorf("an OSD marked down may still accept writes to PG %s. "+
-				"Such an OSD may be running without knowing that the host is blocklisted. PG state: %s",
+			return fmt.Errorf("PG %s is not confirmed as peered on running OSDs (state: %s). An OSD marked down may "+
+				"still accept writes from the host, because that OSD may have missed the blocklist update",
 				group.PGID, group.State)
 		}
 	}

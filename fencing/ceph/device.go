@@ -68,8 +68,8 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 func (d *Device) readState(ctx context.Context, m *osdMap) fencing.Reading {
 	if !slices.ContainsFunc(d.addresses, m.hasEntry) {
 		if m.checkNoRange(d.addresses) != nil {
-			return d.newReading(fencing.PowerTransition, "the host is in a blocklisted network, but that does not "+
-				"count as fencing. Each address of the host needs its own blocklist entry")
+			return d.newReading(fencing.PowerTransition, "only the host's network is blocklisted. Fencing needs a "+
+				"separate entry for each address of the host")
 		}
 		return d.newReading(fencing.PowerOn, "not blocklisted")
 	}

@@ -114,8 +114,8 @@ func runHelper(ctx context.Context, launch launcher, stdin io.Reader, stdout io.
 	case err != nil:
 		return err
 	case code == exitNotFound:
-		return newPermanentError("python3 or its modules rados and cephfs are missing. Install ceph-common on the " +
-			"witnesses, or list hosts that have ceph-common installed in the setting `ssh_hosts`")
+		return newPermanentError("python3 is missing, or it lacks the modules rados and cephfs. Install ceph-common " +
+			"on the witnesses. Alternatively, set `ssh_hosts` to hosts that have ceph-common")
 	}
 	return fmt.Errorf("the Ceph client process ended with exit code %d", code)
 }

@@ -124,7 +124,7 @@ func (d *Device) connectAndVerifyGUID(ctx context.Context) error {
 		}
 	}
 	return fmt.Errorf("%w: the fence device is configured for the wrong machine. The BMC at %s has GUID %s, but the "+
-		"setting `guid` is %s. No command was sent",
+		"setting `guid` is %s. No command was sent. Check the settings `address` and `guid`",
 		fencing.ErrPermanent, d.address, formatGUID(d.session.guid[:]), formatGUID(d.guid))
 }
 
@@ -176,20 +176,20 @@ func (d *Device) sendChassisControl(ctx context.Context, command chassis.Chassis
 	code, refused := completionCodeOf(err)
 	// The BMC answered with an error code, but only after the request had been resent.
 	if refused && sendCount > 1 {
-		return fmt.Errorf("the BMC may have executed the %s command. The first attempt got no response, and the BMC "+
-			"rejected the retry: %w",
-			name, err)
+		return fmt.Errorf("the BMC did not respond to the %s command, and then rejected the retry. The BMC may have "+
+			"executed the first command. Cause: %w",
+			name, readableError{err})
 	}
 	// This code means "not supported in present state" (IPMI 2.0, table 5-2). BMCs return it for a
 	// machine that is already off.
 	if code == types.CodeNotSupported {
-		return fmt.Errorf("%w. It rejected the %s command: %w", fencing.ErrAlreadyInState, name, err)
+		return fmt.Errorf("%w. It rejected the %s command: %w", fencing.ErrAlreadyInState, name, readableError{err})
 	}
 	if refused {
 		if rejection := d.handleRejection(ctx, err); rejection != nil {
 			err = rejection
 		}
-		return fmt.Errorf("the BMC rejected the %s command: %w", name, err)
+		return fmt.Errorf("the BMC rejected the %s command: %w", name, readableError{err})
 	}
 	if err != nil {
 		d.dropSession(ctx)
@@ -239,8 +239,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.AddWarning("the BMC responds but does not report a power state (%s)", reading.Raw)
 	}
 	if d.guid == nil {
-		ready.AddWarning("the wrong machine could be fenced after a board or cable is swapped, because `guid` is not "+
-			"set. Set `guid` to %q in the device settings, so that Quorate can verify the identity of the machine",
+		ready.AddWarning("`guid` is not set, so Quorate cannot verify that it controls the right machine. After a "+
+			"board or cable swap, it could fence the wrong machine. Set `guid` to %q in the device settings",
 			formatGUID(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {
@@ -257,8 +257,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	// The connection drops and counts every datagram that it cannot verify as the response to a
 	// request.
 	if n := d.session.conn.droppedCount(); n > 0 {
-		ready.AddWarning("%d IPMI responses from %s were ignored. They failed authentication or matched no request, "+
-			"so they may have been delayed or forged", n, d.address)
+		ready.AddWarning("%d IPMI responses from %s were ignored, because they failed authentication or matched no "+
+			"request. They may have been delayed or forged. If this recurs, check the network path to the BMC",
+			n, d.address)
 	}
 	return ready, nil
 }

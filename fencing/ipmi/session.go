@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
 	"github.com/bougou/go-ipmi/pkg/client"
@@ -214,7 +215,7 @@ func isDefiniteFailure(err error) bool {
 // explainNoResponse adds the name of a request and advice to err if the BMC did not respond to the
 // request. It returns a rejection by the BMC unchanged.
 func explainNoResponse(request string, err error) error {
-	if isDefiniteFailure(err) {
+	if isDefiniteFailure(err) || errors.Is(err, errUnencryptedRequest) {
 		return err
 	}
 	return fmt.Errorf("%s got no response. Check that the BMC is reachable and has IPMI over LAN enabled. "+
@@ -254,6 +255,18 @@ func completionCodeOf(err error) (types.CompletionCode, bool) {
 	return 0, false
 }
 
+// readableError shortens the text that the IPMI library gives to a rejected request.
+type readableError struct{ err error }
+
+func (e readableError) Unwrap() error { return e.err }
+
+func (e readableError) Error() string {
+	code, _ := completionCodeOf(e.err)
+	hex := fmt.Sprintf("%#02x", uint8(code))
+	prefix := fmt.Sprintf("cc: %[1]s, description: ipmiRes CompletionCode (%[1]s) is not normal", hex)
+	return strings.Replace(e.err.Error(), prefix, "IPMI error "+hex, 1)
+}
+
 // classifyError adds advice for the operator to known IPMI errors, and wraps those that no retry
 // can fix in [fencing.ErrPermanent]. It returns other errors unchanged.
 func (d *Device) classifyError(err error) error {
@@ -287,10 +300,10 @@ func (d *Device) classifyError(err error) error {
 	case types.CodeInsufficientPrivilege, 0x80, 0x81:
 		return fmt.Errorf("%w: BMC user %q lacks the privilege level %s. "+
 			"Raise the user's privilege limit on the BMC's LAN channel. Cause: %w",
-			fencing.ErrPermanent, user, d.privilege, err)
+			fencing.ErrPermanent, user, d.privilege, readableError{err})
 	case types.CodeInvalidCommand, types.CodeSubFnDisabled, types.CodeIllegalCommand:
 		return fmt.Errorf("%w: the BMC does not support this command. Use another fence device for this host. "+
-			"Cause: %w", fencing.ErrPermanent, err)
+			"Cause: %w", fencing.ErrPermanent, readableError{err})
 	default:
 		return err
 	}

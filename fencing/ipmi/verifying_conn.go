@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/hmac"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/quorate/quorate/fencing"
 )
+
+var errUnencryptedRequest = errors.New("internal error. Quorate blocked an IPMI request outside an encrypted session")
 
 // cipherSuite holds the algorithms of a cipher suite (IPMI 2.0, table 22-20).
 type cipherSuite struct {
@@ -118,8 +121,7 @@ func (c *verifyingConn) Write(datagram []byte) (int, error) {
 		c.awaitedType = payloadInSession
 	default:
 		c.mu.Unlock()
-		return 0, fmt.Errorf("internal error. IPMI payload type %#x was about to be sent outside an encrypted "+
-			"session and was blocked. Report this as a bug", kind)
+		return 0, fmt.Errorf("%w. Report this as a bug (payload type %#x)", errUnencryptedRequest, kind)
 	}
 	c.mu.Unlock()
 	return c.Conn.Write(datagram)

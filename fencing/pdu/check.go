@@ -34,8 +34,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	ready.Reading.Identity += d.describeOutletLabels(ctx)
 	if d.hasOutletZero(ctx) {
-		ready.AddWarning("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0, "+
-			"even if its labels start at 1. In `outlets`, write 0 for the first outlet", d.outlets[0].name)
+		ready.AddWarning("this PDU numbers its outlets from 0 in SNMP, even if its labels start at 1. Outlet %s may "+
+			"therefore be the wrong outlet. Check that `outlets` counts from 0", d.outlets[0].name)
 	}
 	if d.config.Version != "3" {
 		ready.AddWarning("SNMP version %s sends the write community unencrypted. "+

@@ -81,8 +81,8 @@ func (d *Device) prepareToSwitch(ctx context.Context) error {
 //     The command would then switch that outlet too.
 func (d *Device) checkSafeToWrite(ctx context.Context) error {
 	if i := slices.Index(d.hadValidState, false); i >= 0 && d.model.statusIsCommandOID() {
-		return d.wrapError(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. The PDU "+
-			"reported neither on nor off, so the configured model (%s) may be wrong. Check the setting `model`",
+		return d.wrapError(fmt.Errorf("outlet %s reports neither on nor off. The configured model (%s) may be wrong, "+
+			"so no command was sent. Check the setting `model`",
 			d.outlets[i].name, d.model.name))
 	}
 	if !d.model.runsMarkedActions {
@@ -98,9 +98,8 @@ func (d *Device) checkSafeToWrite(ctx context.Context) error {
 			return err
 		}
 		if n, ok := integerValue(values[0]); ok && n >= 1 && n <= maxMarkValue {
-			return d.wrapError(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
-				"This PDU runs the pending actions of all outlets whenever it receives a command. "+
-				"Run or cancel the action on the PDU first",
+			return d.wrapError(fmt.Errorf("outlet %d has a pending action (value %d). Any command to this PDU would "+
+				"also run that action, so no command was sent. Run or cancel the action on the PDU first",
 				o.row, n))
 		}
 	}

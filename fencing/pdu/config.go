@@ -186,8 +186,8 @@ func (v *configValidator) resolveModel(c *Config) []*model {
 		return []*model{v.buildCustomModel(&c.Custom)}
 	}
 	if c.Custom != (CustomModel{}) {
-		v.Add("the OID settings work only with `model: custom`. Either use that model, or remove `object_id`, " +
-			"`off_oid`, `on_oid`, `status_oid` and the related value settings")
+		v.Add("the OID settings work only with `model: custom`. Set `model: custom`, or remove the OID settings " +
+			"(such as `object_id`, `off_oid`, `off_value` and `status_oid`)")
 	}
 	if list := variantsOf(c.Model); list != nil {
 		return list
@@ -245,8 +245,8 @@ func (v *configValidator) checkCredentials(c *Config) {
 			v.Add("community: SNMP version %s requires the write community", c.Version)
 		}
 		if c.Username+c.AuthProtocol+c.AuthPassword+c.PrivProtocol+c.PrivPassword+c.Context != "" {
-			v.Add("some settings do not fit SNMP version %s. The settings `user`, `auth_*`, `priv_*` and "+
-				"`context` apply only to SNMP version 3",
+			v.Add("`version` is %s, but the device has settings that apply only to SNMP version 3. Remove `user`, "+
+				"`auth_*`, `priv_*` and `context`, or set `version` to 3",
 				c.Version)
 		}
 		return

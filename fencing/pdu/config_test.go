@@ -89,7 +89,7 @@ func TestOpenRefuses(t *testing.T) {
 		"must be 3, 2c or 1":           {"version": "4"},
 		"not of the form host[:port]":  {"address": "pdu-a:none"},
 		"Use one of AES, AES-192":      {"priv_protocol": "AES-512"},
-		"the built-in model apc-rpdu instead": {
+		"Use `model: apc-rpdu` instead": {
 			"model":     "custom",
 			"object_id": "318.1.3.4.5",
 			"off_oid":   ".1.3.6.1.4.1.318.1.1.12.3.3.1.1.4",

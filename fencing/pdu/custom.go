@@ -71,8 +71,8 @@ func (v *configValidator) buildCustomModel(c *CustomModel) *model {
 		v.Add("`off_value` and `on_value` are both %d. They must differ when they use the same OID", custom.off.value)
 	}
 	if known, conflicts := custom.findConflictingModel(); conflicts {
-		v.Add("use the built-in model %s instead of `model: custom`. Your `off_oid` or `on_oid` belongs to that "+
-			"model, but your on and off values or `status_oid` do not match it",
+		v.Add("the custom settings contradict the built-in model %[1]s. They use that model's command OID, but with "+
+			"different values or a different `status_oid`. Use `model: %[1]s` instead of `model: custom`",
 			known)
 	}
 	return custom

@@ -34,8 +34,8 @@ func (d *Device) verifyIdentity(ctx context.Context, id gosnmp.SnmpPDU, name str
 		return d.wrongModelError(ctx, objectID)
 	}
 	if d.config.SysName != "" && name != d.config.SysName {
-		return d.wrapError(fmt.Errorf("%w: the address belongs to the wrong PDU. Its sysName is %q, but the setting "+
-			"`sysname` is %q. No command was sent",
+		return d.wrapError(fmt.Errorf("%w: this is the wrong PDU. Its sysName is %q, but the setting `sysname` is "+
+			"%q. No command was sent. Check the settings `address` and `sysname`",
 			fencing.ErrPermanent, name, d.config.SysName))
 	}
 	variant, err := d.detectVariant(ctx, candidates)
@@ -108,8 +108,9 @@ func (d *Device) detectVariant(ctx context.Context, candidates []*model) (*model
 	case len(matching) == 1:
 		return matching[0], nil
 	default:
-		return nil, d.wrapError(fmt.Errorf("%w: cannot tell which commands this %s PDU uses. No command was sent. "+
-			"Check the setting `model`, or use `model: custom`. SNMP values for a bug report: %s",
+		return nil, d.wrapError(fmt.Errorf("%w: cannot identify the firmware variant of this %s PDU. The variants "+
+			"use different commands, so no command was sent. Check the setting `model`, or use `model: custom`. SNMP "+
+			"values for a bug report: %s",
 			fencing.ErrPermanent, d.variants[0].name, strings.Join(observed, ", ")))
 	}
 }
@@ -161,9 +162,9 @@ func (d *Device) wrongModelError(ctx context.Context, objectID string) error {
 			"No command was sent",
 			fencing.ErrPermanent, d.variants[0].name, objectID, advice))
 	}
-	return d.wrapError(fmt.Errorf("%w: wrong model. The PDU (sysObjectID %[2]s) is neither model %[3]s nor any other "+
-		"built-in model. Check the address, or describe the PDU with `model: custom`. No command was sent",
-		fencing.ErrPermanent, objectID, d.variants[0].name))
+	return d.wrapError(fmt.Errorf("%w: the wrong model (%s) is configured. No built-in model matches this PDU "+
+		"(sysObjectID %s). Check the address, or describe the PDU with `model: custom`. No command was sent",
+		fencing.ErrPermanent, d.variants[0].name, objectID))
 }
 
 // suggestModels returns advice that names the candidates other than the configured model, or "" if
@@ -209,8 +210,8 @@ func (d *Device) missingOutletError(ctx context.Context, o outlet) error {
 				"The available outlets could not be listed: %v", fencing.ErrPermanent, o.name, err))
 		}
 		if len(list) > 0 {
-			return d.wrapError(fmt.Errorf("%w: the PDU has no outlet %s. Its outlets are %s. "+
-				"Correct the setting `outlets` (model %s uses the format %s)",
+			return d.wrapError(fmt.Errorf("%w: the PDU has no outlet %s. Its outlets are %s. Correct the setting "+
+				"`outlets`. For model %s, write each entry as `%s`",
 				fencing.ErrPermanent, o.name, m.formatOutletRanges(list), m.name, m.indexFormat()))
 		}
 	}

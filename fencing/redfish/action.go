@@ -89,8 +89,8 @@ func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, er
 	for _, system := range o.getObject("Links").getObjects("ComputerSystems") {
 		path, err := localPath(d.origin, system.getString("@odata.id"))
 		if err != nil {
-			return "", fmt.Errorf("%w: the BMC lists the systems in the chassis incorrectly. "+
-				"Update the BMC's firmware, or use another fence device. Details: %w", fencing.ErrPermanent, err)
+			return "", fmt.Errorf("%w: the BMC returned an unusable link to a system in the chassis. Details: %w. "+
+				"Update the BMC's firmware, or use another fence device", fencing.ErrPermanent, err)
 		}
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}

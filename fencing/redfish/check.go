@@ -24,9 +24,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return ready, err
 	}
 	if !d.hasSystem {
-		ready.AddError(fmt.Errorf("the power state of the host is unknown. "+
-			"The BMC responds, but its data about the host cannot be read. "+
-			"Check the setting `system`, or retry if the BMC is restarting. Cause: %s",
+		ready.AddError(fmt.Errorf("the power state of the host is unknown. The BMC responds, but returns no usable "+
+			"data about the host. If the BMC is restarting, retry. Otherwise, check the setting `system`. Details: %s",
 			reading.Raw))
 		return ready, nil
 	}
@@ -41,9 +40,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	// The identity is pinned if the settings contain a UUID, serial number or host name. It is
 	// verified once the machine has reported a matching value.
 	if d.isPinned() && !d.identityVerified && reading.State != fencing.PowerOn {
-		ready.AddWarning("cannot verify the identity of the machine because it does not report its %s while "+
-			"it is off. "+
-			"Run `witnessctl fence test` again when the machine is on", strings.Join(d.pinnedSettings(), " and "))
+		ready.AddWarning("cannot verify the identity of the machine while it is off, because the BMC reports no %s. "+
+			"Run `witnessctl fence test` again when the machine is on", strings.Join(d.pinnedSettings(), " or "))
 	}
 	d.checkResetActions(&ready)
 	switch {
@@ -90,8 +88,7 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 		}
 	}
 	const problem = "the BMC's uptime cannot be read, so fencing a host that is already off may take several " +
-		"minutes. A BMC can wrongly report off just after it restarts. Without the uptime, Quorate cannot rule " +
-		"out a restart, so it waits before it accepts that the host is off. "
+		"minutes. Quorate has to wait in case the BMC has just restarted and wrongly reports off. "
 	switch {
 	case isForbidden(err):
 		ready.AddWarning(problem+"The BMC denied access to its uptime (HTTP 403). Allow user %q to read the BMC's "+

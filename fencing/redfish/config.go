@@ -138,8 +138,8 @@ func localPath(origin *url.URL, link string) (string, error) {
 	hasOrigin := u.Host != "" || u.Scheme != ""
 	sameOrigin := u.Scheme == origin.Scheme && u.Host == origin.Host
 	if hasOrigin && !sameOrigin {
-		return "", fmt.Errorf("the link %q does not match the scheme, host and port in the setting `url`. To protect "+
-			"the password, Quorate does not follow the link", redactURL(link))
+		return "", fmt.Errorf("the link %q points to a different scheme, host or port than the setting `url`. "+
+			"Quorate does not follow the link, because that could expose the password", redactURL(link))
 	}
 	path := u.EscapedPath()
 	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") {

@@ -233,8 +233,8 @@ func (d *Device) postAction(command, uri, target string, payload any) (response,
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC rejected the command %s because it requires a current ETag (version tag). "+
-				"Quorate could not read the ETag: %w", command, getErr)
+			return r, fmt.Errorf("the BMC rejected the command %s. The BMC requires a current ETag (version tag), "+
+				"which Quorate could not read. Cause: %w", command, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))
 	}

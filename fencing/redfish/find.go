@@ -104,8 +104,8 @@ func (d *Device) chooseSystem(all []listedSystem) (string, error) {
 		return found[0].path, nil
 	case len(found) <= 1 && len(unreadable) > 0:
 		// The path comes first because the evidence keeps only the start of this text.
-		return "", fmt.Errorf("%w: %s cannot be read. "+
-			"As a result, Quorate cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
+		return "", fmt.Errorf("%w: %s cannot be read. Quorate therefore cannot tell which of the BMC's %d systems to "+
+			"fence. %s. Cause: %w",
 			errUnexpectedResponse, unreadable[0].path, len(all), d.selectionHint(), unreadable[0].err)
 	case d.isPinned() && len(found) == 0:
 		settings := strings.Join(d.pinnedSettings(), " and ")
@@ -192,9 +192,10 @@ func (d *Device) checkNotAmbiguousVM() error {
 	if err != nil || !strings.EqualFold(host.getTrimmedString("UUID"), d.config.UUID) {
 		return nil
 	}
-	return fmt.Errorf("%w: the system to fence is ambiguous. The virtual machine %s and its physical host %s both "+
-		"have uuid %s. Remove `uuid`, and set `system` to the path of the system that Quorate should power off",
-		fencing.ErrPermanent, d.systemPath, path, d.config.UUID)
+	return fmt.Errorf("%w: the setting `uuid` matches both a virtual machine and its physical host. Remove `uuid`, "+
+		"and set `system` to the one that Quorate should power off. The virtual machine is %s, and its physical host "+
+		"is %s",
+		fencing.ErrPermanent, d.systemPath, path)
 }
 
 // systemNotFoundError returns the permanent error for a system path that the BMC does not have. The

@@ -39,8 +39,8 @@ var _ fencing.HardwareReader = (*Device)(nil)
 // rejected login, because further attempts could lock the account.
 func (d *Device) ReadHardware(ctx context.Context) (fencing.Hardware, error) {
 	if d.config.Auth != AuthBasic {
-		return fencing.Hardware{}, fmt.Errorf("%w: hardware monitoring needs `auth: basic` on the fence device. "+
-			"With `auth: session`, monitoring would occupy one of the BMC's few login sessions, which fencing needs",
+		return fencing.Hardware{}, fmt.Errorf("%w: hardware monitoring is off because the fence device uses `auth: "+
+			"session`. The BMC's few login sessions are reserved for fencing. To enable monitoring, set `auth: basic`",
 			fencing.ErrPermanent)
 	}
 	config := d.config

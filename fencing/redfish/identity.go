@@ -33,9 +33,9 @@ func (d *Device) isPinned() bool { return len(d.identityPins(system{})) > 0 }
 func (d *Device) checkIdentityMismatch(sys system) error {
 	for _, c := range d.identityPins(sys) {
 		if c.got != "" && c.got != c.want {
-			return fmt.Errorf("%w: the fence device is configured for the wrong machine. "+
-				"The system %s has the %s %q, but %q is configured. No command was sent",
-				fencing.ErrPermanent, describeSystem(d.systemPath, sys), c.setting, c.got, c.want)
+			return fmt.Errorf("%w: the fence device is configured for the wrong machine. The BMC reports the %s %q, "+
+				"but %q is configured. No command was sent. The machine that responded is %s",
+				fencing.ErrPermanent, c.setting, c.got, c.want, describeSystem(d.systemPath, sys))
 		}
 	}
 	return nil
@@ -64,13 +64,13 @@ func (d *Device) verifyIdentity(sys system) error {
 	identified := d.identityVerified || d.matchesPins(sys)
 	isOff := powerState(sys.power) == fencing.PowerOff
 	if d.isPinned() && !identified && !isOff {
-		return fmt.Errorf("%w: cannot verify the identity of the machine. %s reports no %s to compare with the fence "+
-			"device's settings. No command was sent",
-			fencing.ErrPermanent, describeSystem(d.systemPath, sys), strings.Join(d.pinnedSettings(), " and no "))
+		return fmt.Errorf("%w: cannot verify the identity of the machine. The BMC reports no %s for system %s. No "+
+			"command was sent",
+			fencing.ErrPermanent, strings.Join(d.pinnedSettings(), " and no "), describeSystem(d.systemPath, sys))
 	}
 	if sys.isNetworkCard() {
-		return fmt.Errorf("%w: the system to fence is a network card with its own BMC, not the host. "+
-			"Set `url` to the BMC of the host, and set `system` to the host's Redfish path. The network card is %s",
+		return fmt.Errorf("%w: the fence device points to a network card with its own BMC, not to the host. Set "+
+			"`url` to the host's BMC, and set `system` to the host's Redfish path. The network card is %s",
 			fencing.ErrPermanent, describeSystem(d.systemPath, sys))
 	}
 	return nil

@@ -103,7 +103,7 @@ func TestCheck(t *testing.T) {
 		"no ForceOff":  {faults: faultList(simulated.NoForceOff), mention: "does not support ForceOff"},
 		"no values":    {faults: faultList(simulated.NoResetTypes), ready: true, mention: "lists no reset types"},
 		"unauthorized": {faults: faultList(simulated.Unauthorized), mention: "401"},
-		"empty body":   {faults: faultList(simulated.EmptyBodyAlways), mention: "data about the host cannot be read"},
+		"empty body":   {faults: faultList(simulated.EmptyBodyAlways), mention: "no usable data about the host"},
 		"insecure": {
 			change:  func(c *redfish.Config) { c.CertSHA256, c.Insecure = "", true },
 			ready:   true,

@@ -110,22 +110,23 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	// s.last is the latest usable resource that Read has received for the outlet or group.
 	for _, s := range d.outletsAndGroup() {
+		name := "outlet " + s.name // The name of a group starts with "group".
 		if s.last.locked {
-			ready.AddWarning("%s is locked on the PDU, so the PDU may reject a power-off", s.name)
+			ready.AddWarning("%s is locked on the PDU, so the PDU may reject a power-off", name)
 		}
 		if s.last.offDelaySeconds > 0 {
 			ready.AddWarning("%s is configured to wait %g s before it powers off, which delays fencing. "+
-				"Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.offDelaySeconds)
+				"Set PowerOffDelaySeconds to 0 on the PDU", name, s.last.offDelaySeconds)
 		}
 		if s.last.cycleDelaySeconds > maxCycleSeconds {
 			ready.AddWarning("%s is configured to stay off for %g s during a power cycle. Quorate could mistake such "+
 				"a long cycle for a permanent power-off. Set PowerCycleDelaySeconds to at most %d on the PDU",
-				s.name, s.last.cycleDelaySeconds, maxCycleSeconds)
+				name, s.last.cycleDelaySeconds, maxCycleSeconds)
 		}
 	}
 	if d.group != nil && len(d.outlets) == 0 {
-		ready.AddWarning("%s does not list its outlets, so Quorate cannot check that each outlet is off. List the "+
-			"outlets in the setting `outlets`, and remove the setting `group`", d.group.name)
+		ready.AddWarning("the PDU does not list the members of outlet %s, so Quorate cannot check that each outlet "+
+			"is off. List the outlets in the setting `outlets`, and remove the setting `group`", d.group.name)
 	}
 	if d.config.Insecure {
 		ready.AddWarning("the PDU's certificate is not verified. "+
@@ -133,8 +134,8 @@ func (d *OutletDevice) Check(ctx context.Context) (fencing.Readiness, error) {
 			"To pin the certificate, set `cert_sha256` to %s", d.conn.transport.certFingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.AddWarning("fencing could switch off outlets of another PDU, because `serial` is not set. Set `serial` "+
-			"to %q, so that Quorate can detect if the address leads to a different PDU", d.serial)
+		ready.AddWarning("`serial` is not set, so Quorate cannot verify that it controls the right PDU. After an "+
+			"address mix-up, it could switch off outlets of another PDU. Set `serial` to %q", d.serial)
 	}
 	return ready, nil
 }

@@ -115,8 +115,9 @@ func (d *OutletDevice) findPDU() error {
 	}
 	serial := o.getString("SerialNumber")
 	if d.config.Serial != "" && serial != d.config.Serial {
-		return fmt.Errorf("%w: the fence device is configured for the wrong PDU. %s has serial %q, but the setting "+
-			"`serial` is %q. No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
+		return fmt.Errorf("%w: the fence device is configured for the wrong PDU. The PDU at %s has serial %q, but "+
+			"the setting `serial` is %q. No command was sent. Check the settings `url` and `serial`",
+			fencing.ErrPermanent, uri, serial, d.config.Serial)
 	}
 	d.pdu, d.serial = uri, serial
 	return nil
@@ -180,9 +181,9 @@ func findMemberByID(noun, name string, members []string) (string, error) {
 			fencing.ErrPermanent, noun, name, joinIDs(members))
 	}
 	if len(found) > 1 {
-		return "", fmt.Errorf("%w: the PDU has %d matches for %s %q, but exactly one is required. "+
-			"Correct the device settings. Available IDs: %s",
-			fencing.ErrPermanent, len(found), noun, name, joinIDs(members))
+		return "", fmt.Errorf("%w: the ID of %s %q is ambiguous, because the PDU lists it %d times. Use the full "+
+			"Redfish path instead of the ID. Available IDs: %s",
+			fencing.ErrPermanent, noun, name, len(found), joinIDs(members))
 	}
 	return found[0], nil
 }

@@ -75,14 +75,14 @@ func TestOutlets(t *testing.T) {
 		"a foreign target": {
 			faults: faultList(simulated.ForeignTarget),
 			want:   refused,
-			says:   "does not match the scheme",
+			says:   "points to a different scheme",
 		},
 		"a foreign target, group": {
 			pdu:    simulated.PDU{Groups: pair},
 			change: group,
 			faults: faultList(simulated.ForeignTarget),
 			want:   refused,
-			says:   "does not match the scheme",
+			says:   "points to a different scheme",
 		},
 		"no Off offered": {
 			faults: faultList(simulated.NoForceOff),

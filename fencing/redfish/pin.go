@@ -64,17 +64,17 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 	switch {
 	case d.lastSystem.uuid == "" && d.lastSystem.serial == "" && d.lastSystem.power != "On":
 		return []string{
-			problem + ". The machine reports no UUID or serial number while it is off. To get a value for the " +
-				"setting `uuid` or `serial`, run `witnessctl fence test` again when the machine is on",
+			problem + ". The machine reports no UUID or serial number while it is off. Run `witnessctl fence test` " +
+				"again when the machine is on. The test then suggests a value for `uuid` or `serial`",
 		}
 	case len(suggestions) > 0:
 		return []string{
-			problem + ". Set " + strings.Join(suggestions, " or ") + " in the device settings, so that a swapped " +
-				"board or cable cannot cause the wrong machine to be fenced",
+			problem + ". Set " + strings.Join(suggestions, " or ") + " in the device settings. Otherwise, Quorate " +
+				"could fence the wrong machine after a board or cable swap",
 		}
 	case d.config.CertSHA256 == "" && d.config.SPKISHA256 == "":
-		return []string{fmt.Sprintf("%s. The machine reports no unique identifier, so pin its BMC's TLS certificate "+
-			"instead. Set `cert_sha256` to %s so that a swapped cable cannot cause the wrong machine to be fenced",
+		return []string{fmt.Sprintf("%s. The machine reports no unique identifier, so Quorate could fence the wrong "+
+			"machine after a cable swap. To identify the BMC by its TLS certificate, set `cert_sha256` to %s",
 			problem, d.transport.certFingerprint())}
 	case len(reasons) > 0:
 		return []string{"the configured " + strings.Join(reasons, ". The configured ") +

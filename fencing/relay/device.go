@@ -48,13 +48,13 @@ func (d *Device) verifyIdentity(ctx context.Context) error {
 	got := d.protocol.parseIdentity(body)
 	switch {
 	case got == "":
-		return fmt.Errorf("relay %s did not report its identity (HTTP %d). Quorate sends no command until it can "+
-			"compare the MAC address or serial number with the setting `identity`. "+
-			"Check the settings `url` and `model`",
+		return fmt.Errorf("relay %s did not report its identity (MAC address or serial number). Quorate sends no "+
+			"command, because this could be the wrong relay. Check the settings `url` and `model`. The relay "+
+			"responded with HTTP %d",
 			d.origin.Host, status)
 	case got != normalizeIdentity(d.config.Identity):
-		return fmt.Errorf("%w: the setting `url` points to the wrong device. "+
-			"Relay %s has the MAC address or serial number %q, but %q is configured. No command was sent",
+		return fmt.Errorf("%w: the setting `url` points to the wrong device. Relay %s identifies itself as %q, but "+
+			"the setting `identity` is %q. No command was sent",
 			fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
 	}
 	d.identity = got
@@ -240,8 +240,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"Set a password on the relay and in the device settings")
 	}
 	if d.config.Identity == "" && d.protocol.identityPath != nil {
-		ready.AddWarning("Quorate cannot verify that it controls the right relay. Set `identity` to the relay's MAC " +
-			"address or serial number so that an address mix-up cannot cause the wrong machine to be fenced")
+		ready.AddWarning("`identity` is not set, so Quorate cannot verify that it controls the right relay. After an " +
+			"address mix-up, it could fence the wrong machine. Set `identity` to the relay's MAC address or serial " +
+			"number")
 	}
 	if d.protocol.experimentalNote != "" {
 		ready.AddWarning("support for model %s is experimental. %s", d.config.Model, d.protocol.experimentalNote)

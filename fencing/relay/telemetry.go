@@ -162,9 +162,8 @@ func checkTasmotaMeter(responses []byte, _ int) error {
 	if !hasMeter || !stopsWhileOff {
 		return nil
 	}
-	return errors.New("if the relay contacts ever stick, a power-off could fail unnoticed. Quorate needs the power " +
-		"meter to detect stuck contacts. Send the Tasmota command `SetOption21 1` to keep the power meter running " +
-		"while the relay is off")
+	return errors.New("the power meter stops while the relay is off, so Quorate cannot detect stuck contacts. A " +
+		"power-off could then fail unnoticed. Send the Tasmota command `SetOption21 1` to keep the meter running")
 }
 
 // channelValue returns the Tasmota meter value of one relay: the element at index if data is a

@@ -90,9 +90,8 @@ func (c *EC2Config) checkCredentials(errs *options.Errors, trust options.TLSOpti
 			"Choose one kind of credentials")
 	}
 	if c.URL != "" || trust != (options.TLSOptions{}) {
-		errs.Add("instance_role: this setting works only with the standard AWS endpoint. This restriction keeps the " +
-			"role's credentials from being sent to another server. Remove `url`, `ca_file` and `cert_sha256`, or use " +
-			"an access key")
+		errs.Add("instance_role: this setting cannot be combined with `url`, `ca_file` or `cert_sha256`. They could " +
+			"send the role's credentials to a server other than AWS. Remove them, or use an access key")
 	}
 }
 

@@ -28,9 +28,9 @@ func TestEC2EndpointFollowsTheRegion(t *testing.T) {
 
 func TestEC2InstanceRoleCannotBeSentToAnotherServer(t *testing.T) {
 	for _, test := range []struct{ key, value, want string }{
-		{"url", "https://example.org", "only with the standard AWS endpoint"},
-		{"ca_file", "/dev/null", "only with the standard AWS endpoint"},
-		{"cert_sha256", strings.Repeat("ab", 32), "only with the standard AWS endpoint"},
+		{"url", "https://example.org", "to a server other than AWS"},
+		{"ca_file", "/dev/null", "to a server other than AWS"},
+		{"cert_sha256", strings.Repeat("ab", 32), "to a server other than AWS"},
 		{"insecure", "true", "no such setting"},
 		{"region", "example.org/eu-west-1", "region: the value must be"},
 		{"region", "eu-west-1.example.org#", "region: the value must be"},

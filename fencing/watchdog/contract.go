@@ -70,8 +70,8 @@ func (c Contract) Validate() error {
 		errs.Add("feed_interval: %v is not between 0 and %v", c.FeedInterval, maxTimeout)
 	}
 	if required := c.requiredMargin(); c.Margin != 0 && c.Margin < required {
-		errs.Add("margin: %v is too short. "+
-			"At least %v is required to allow for clock drift and for the watchdog to reset the host",
+		errs.Add("margin: %v is too short. Use at least %v. The margin must cover clock drift and the time that the "+
+			"reset takes",
 			c.Margin, required)
 	}
 	return errs.Err()
@@ -135,15 +135,14 @@ func (c Contract) IsSelfFenced(status HostStatus) (bool, time.Duration, error) {
 				"The watchdog resets the host only after the renewals stop",
 		)
 	case !status.OtherLevelsTried:
-		return false, 0, errors.New("the host may still be running. Quorate relies on the watchdog only after the " +
-			"other fencing levels have been tried, which has not happened yet")
+		return false, 0, errors.New("the host may still be running. The other fencing levels have not been tried " +
+			"yet, and Quorate relies on the watchdog only as a last resort")
 	case c.Kind == Software && !c.Nowayout:
 		return false, 0, errors.New("the host may still be running, because its software watchdog can be disarmed. " +
 			"To prevent disarming, load softdog with nowayout=1")
 	case status.Now < status.LastRenewal:
-		return false, 0, errors.New("the host may still be running. " +
-			"The time of the watchdog reset is unknown, because the host's last lease renewal has a timestamp " +
-			"in the future")
+		return false, 0, errors.New("the host may still be running. Its last lease renewal has a timestamp in the " +
+			"future, so Quorate cannot tell when the watchdog resets the host")
 	}
 	left := c.ResetDelay() - (status.Now - status.LastRenewal)
 	if left > 0 {

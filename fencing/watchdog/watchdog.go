@@ -66,9 +66,9 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 // Off does nothing and returns a [fencing.ErrPermanent] error that tells the operator how long the
 // host needs to fence itself.
 func (d *Device) Off(context.Context) error {
-	return fmt.Errorf("%w: the witnesses cannot power off a host through its watchdog. The watchdog should reset the "+
-		"host within %v of the host's last lease renewal, but the witnesses cannot confirm the reset. To allow "+
-		"failover without confirmation, set `on_unconfirmed_fencing: lease-expiry` for the cluster",
+	return fmt.Errorf("%w: the witnesses can neither trigger a watchdog reset nor confirm it. The host should reset "+
+		"itself within %v after it stops renewing its lease. To allow failover without confirmation, set "+
+		"`on_unconfirmed_fencing: lease-expiry` for the cluster",
 		fencing.ErrPermanent, d.config.ResetDelay())
 }
 
@@ -82,16 +82,16 @@ func (d *Device) On(context.Context) error {
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready := fencing.Readiness{Reading: reading, Warnings: []string{fmt.Sprintf(
-		"the witnesses cannot check whether this watchdog has reset the host. To allow enough time for the reset "+
-			"before a failover, set the cluster's `self_fencing_margin` to at least %v",
+		"the witnesses cannot check whether this watchdog has reset the host. They can only wait long enough for the "+
+			"reset. Set the cluster's `self_fencing_margin` to at least %v",
 		d.config.ResetDelay())}}
 	if d.config.Kind == Software && d.config.Nowayout {
-		ready.Warnings = append(ready.Warnings, "a software watchdog does not reset the host if the kernel hangs or "+
-			"the VM is paused. Use a hardware watchdog")
+		ready.Warnings = append(ready.Warnings, "this device is a software watchdog. It does not reset the host if "+
+			"the kernel hangs or the VM is paused. Use a hardware watchdog")
 	}
 	if d.config.Kind == Software && !d.config.Nowayout {
-		ready.Errors = append(ready.Errors, "this software watchdog is unsafe for fencing because it can be disarmed. "+
-			"Load softdog with nowayout=1, and set `nowayout` in the device settings")
+		ready.Errors = append(ready.Errors, "this software watchdog is unsafe for fencing, because a process on the "+
+			"host can disarm it. Load softdog with nowayout=1, and set `nowayout` in the device settings")
 	}
 	return ready, err
 }

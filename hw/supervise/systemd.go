@@ -18,9 +18,8 @@ import (
 func NotifySystemd(ctx context.Context, healthy func(context.Context) error, log *slog.Logger) error {
 	watchdogTimeout, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("systemd may restart this witness even while it is healthy. "+
-			"The witness cannot send watchdog keep-alives, because the environment variable WATCHDOG_USEC or "+
-			"WATCHDOG_PID is invalid", "err", err)
+		log.Warn("the environment variable WATCHDOG_USEC or WATCHDOG_PID is invalid. This witness cannot send "+
+			"watchdog keep-alives, so systemd may restart it even while it is healthy", "err", err)
 	}
 	checkInterval := watchdogTimeout / 2 // The interval is 0 if systemd expects no keep-alives.
 	notify := func(state string) {
@@ -60,7 +59,7 @@ func NotifySystemd(ctx context.Context, healthy func(context.Context) error, log
 			notify(daemon.SdNotifyWatchdog)
 		case ctx.Err() == nil:
 			unhealthy = true
-			log.Error("this service is unhealthy. systemd will restart it unless it recovers", "err", err)
+			log.Error("this process is unhealthy. systemd will restart it unless it recovers", "err", err)
 			notify("STATUS=" + err.Error())
 		}
 	}

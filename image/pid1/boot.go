@@ -125,8 +125,8 @@ func run(ctx context.Context) (*supervisor, error) {
 	// The same timeout also limits the shutdown.
 	context.AfterFunc(ctx, func() { sup.transitionStartedAt.Store(sup.uptimeSeconds()) })
 	logSecureBootState()
-	logIfError("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot. "+
-		"The appliance cannot open the socket that receives these commands",
+	logIfError("the appliance cannot open its command socket. `witnessctl appliance upgrade` and `witnessctl "+
+		"appliance set` will not work until the next reboot",
 		sup.serveWitnessRequests(ctx, settings.WitnessSocket, shutDown))
 	return sup, sup.configureAndRunWitness(ctx, drivers)
 }

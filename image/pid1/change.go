@@ -168,8 +168,8 @@ func (c *settingsManager) beginTrial(ctx context.Context, request hw.SettingsCha
 	if err := saveYAML(filepath.Join(c.dir, changeFile), trial); err != nil {
 		return nil, err
 	}
-	logf("testing the new settings that %s requested. They are rolled back unless they are confirmed within %s. "+
-		"The change is: %s", trial.By, timeout, trial.Change)
+	logf("testing the new settings that %s requested. The appliance rolls them back unless the change is confirmed "+
+		"within %s. Change: %s", trial.By, timeout, trial.Change)
 	c.lastTrial = trial
 	go c.runTrial(ctx, trial, newAddr, timeout)
 	return new(trial.Trial), nil
@@ -265,9 +265,9 @@ func (c *settingsManager) applySavedSettings() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		logf("a reboot interrupted a settings change, and its outcome is unknown. Check the current settings, "+
-			"and repeat the change if it is missing. The last saved settings are in use. "+
-			"The file that tracks the change is unreadable: %v", err)
+		logf("a reboot interrupted a settings change, and the record of that change is unreadable. The appliance "+
+			"uses the last saved settings. Check whether they include the change, and repeat it if they do not. "+
+			"Cause: %v", err)
 	case c.saved.Diff(&trial.After) == "":
 		c.lastTrial = trial
 		defer c.finishTrial(trial, hw.TrialConfirmed)

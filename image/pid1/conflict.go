@@ -127,8 +127,8 @@ func waitForSwitchPort(
 			return
 		}
 		if !logged {
-			logf("the switch port of interface %s may not be forwarding traffic yet. There is no response from %v. "+
-				"The appliance waits up to %s for a response, so that it can check whether another machine has the "+
+			logf("interface %s gets no response from the network yet (tried %v). Its switch port may not be "+
+				"forwarding traffic. The appliance waits up to %s, and then checks that no other machine has the "+
 				"address %s",
 				link.Attrs().Name, neighbors, switchPortDelay, addr)
 			logged = true
@@ -224,8 +224,7 @@ func (s *machineSettings) defendAddress(ctx context.Context, conn *neighborConn,
 		default:
 			reportProblem(subject[false], hw.HardwareProblem{
 				Severe: true,
-				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and another machine. The other machine "+
-					"has the MAC address %s",
+				Text: fmt.Sprintf("two machines have the address %s: %s (%s) and the machine with MAC %s",
 					addr, s.hostname(), conn.mac, found.claimant),
 				NextStep: "power off the other machine or give it a different address. " +
 					"To find that machine, look up its MAC address on the switch",

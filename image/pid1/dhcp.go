@@ -122,8 +122,8 @@ func (s *machineSettings) applyLease(ctx context.Context, link netlink.Link, ack
 		resolveProblem("dhcp")
 	} else {
 		reportProblem("dhcp", hw.HardwareProblem{
-			Text: fmt.Sprintf("DHCP offers a different address (%s). "+
-				"This witness keeps %s, because the other witnesses connect to that address",
+			Text: fmt.Sprintf("DHCP offers a different address (%s) than this witness uses. The witness keeps %s, "+
+				"because the other witnesses connect to that address",
 				offered.Addr(), s.witnessAddr),
 			NextStep: fmt.Sprintf("reserve %s for the MAC address %s in the DHCP server. "+
 				"Alternatively, configure a static IP address with the setting `address`",

@@ -40,9 +40,9 @@ func (s *machineSettings) configureDynamic(ctx context.Context, link netlink.Lin
 		return address, errors.Join(err, err6)
 	}
 	if address.Is6() {
-		logf("no DHCP server responds, so this witness will use the IPv6 address %s. If the other witnesses have "+
-			"only IPv4, reboot this machine when a DHCP server is available, or configure a static IPv4 address with "+
-			"the setting `address`",
+		logf("no DHCP server responds, so this witness will use the IPv6 address %s. Witnesses that have only IPv4 "+
+			"cannot reach it there. If you need IPv4, fix DHCP and reboot this machine, or configure a static IPv4 "+
+			"address with the setting `address`",
 			address)
 	}
 	return address, nil

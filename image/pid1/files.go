@@ -79,8 +79,8 @@ func removePartialIdentity(dir string) error {
 // at any time.
 func grantGenerationIDAccess() {
 	if err := os.Chown(hw.VMGenerationIDFile, uid, gid); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		logf("if this VM is restored from a snapshot, the witness may not detect the restore. The witness has no "+
-			"access to the VM generation ID: %v",
+		logf("the witness has no access to the VM generation ID. It may not notice if this VM is restored from a "+
+			"snapshot. Cause: %v",
 			err)
 	}
 }

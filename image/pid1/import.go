@@ -38,8 +38,8 @@ const (
 
 var (
 	errAlreadyWitness = errors.New("this machine is already a witness and keeps its configuration. To set it up " +
-		"again, you must first erase the witness's identity and data. To erase them, put a file named factory-reset " +
-		"on the boot partition (QUORATE)")
+		"again, put a file named factory-reset on the boot partition (QUORATE). This erases the identity and data of " +
+		"the witness")
 	seedLabels = []string{"cidata", "CIDATA"}
 )
 

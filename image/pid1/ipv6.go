@@ -274,8 +274,9 @@ func (s *machineSettings) maintainIPv6(
 		if !config.renewAt.IsZero() && time.Now().After(config.renewAt) {
 			next := ipv6Config{}
 			if err := next.queryDHCPv6(ctx, link, true); err == nil && next.address != config.address {
-				logf("DHCPv6 now offers the address %s. However, the other witnesses contact this witness at %s. "+
-					"Reserve %[2]s for this machine in the DHCPv6 server", next.address.Addr(), config.address.Addr())
+				logf("DHCPv6 now offers the address %s, but this witness keeps %s. The other witnesses connect to "+
+					"the old address. Reserve %[2]s for this machine in the DHCPv6 "+
+					"server", next.address.Addr(), config.address.Addr())
 			}
 			config.renewAt = time.Now().Add(max(time.Until(next.renewAt), addressRefreshInterval))
 		}

@@ -146,6 +146,6 @@ func (s *machineSettings) waitForReachableWitness(ctx context.Context, address n
 			}
 		}
 	}
-	return fmt.Errorf("cannot join because no witness is reachable. Tried %s from the address %s. "+
-		"Check the address, the gateway and the firewalls", strings.Join(token.Servers, ", "), address)
+	return fmt.Errorf("cannot join because no witness is reachable. This machine (%[2]s) tried %[1]s. Check its IP "+
+		"address, its gateway and the firewalls", strings.Join(token.Servers, ", "), address)
 }

@@ -129,8 +129,8 @@ func mountDisk(ctx context.Context, drivers *driverLoader) error {
 	}
 	for drivers.probeDevices(found); !found(); drivers.probeDevices(found) {
 		if !retry.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("no disk with the partition %q appeared within %s. "+
-				"Check that the image was written to the disk and that the disk controller is supported",
+			return fmt.Errorf("found no disk with the partition %q after waiting %s. Check that the image was "+
+				"written to the disk and that the disk controller is supported",
 				dataPartitionName, diskWait)
 		}
 	}

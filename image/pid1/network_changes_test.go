@@ -38,7 +38,7 @@ func TestAddressConflict(t *testing.T) {
 			must.NoError(l.T, err)
 			kernelLog = console
 			l.startNetwork("", fixed)
-			l.waitFor("the switch port", func() string { said, _ := os.ReadFile(console.Name()); return string(said) })
+			l.waitFor("Its switch port", func() string { said, _ := os.ReadFile(console.Name()); return string(said) })
 			l.runOnSwitch("ip link set p0 master sw0")
 			l.expectConflict("has the address " + own)
 		})
@@ -55,8 +55,8 @@ func TestAddressConflict(t *testing.T) {
 			l.waitFor("machine with MAC "+otherMAC+" tried to use the address "+own+
 				". That address belongs to w2 (MAC "+ownMAC+")", reportedProblems)
 			l.runOnSwitch("ip addr flush dev sw0 to " + own + ";" + c.takes)
-			l.waitFor("two machines have the address "+own+": w2 ("+ownMAC+") and another machine. "+
-				"The other machine has the MAC address 02:00:00:00:00:0", reportedProblems)
+			l.waitFor("two machines have the address "+own+": w2 ("+ownMAC+") and "+
+				"the machine with MAC 02:00:00:00:00:0", reportedProblems)
 			l.waitFor(has, kernelNetwork)
 		})
 	}

@@ -85,8 +85,8 @@ func cloudNetwork(seed fs.FS) (map[string]string, error) {
 // listInterfaces returns the interfaces of either version of the format, converted to version 2. It
 // returns an error for bonds, VLANs, bridges and other unsupported entries.
 func (n *networkConfig) listInterfaces() (ifaces []cloudInterface, err error) {
-	const unsupportedFormat = "the file network-config on the cloud-init disk contains an unsupported entry (%s). " +
-		"Configure the network under the key `quorate` in user-data instead"
+	const unsupportedFormat = "the cloud-init file network-config contains an unsupported entry (%s). Configure the " +
+		"network in the `quorate` section of the file user-data instead"
 	if len(n.Bonds)+len(n.VLANs)+len(n.Bridges) > 0 {
 		return nil, fmt.Errorf(unsupportedFormat, "bond, VLAN or bridge")
 	}

@@ -59,7 +59,7 @@ config:
 			user:    "quorate: {name: w3, join: x}",
 			network: "bonds: {bond0: {}}",
 			want:    "map[name:w3]",
-			fault:   "under the key `quorate`",
+			fault:   "in the `quorate` section",
 		},
 		"no netmask": {
 			network: "config: [{type: physical, subnets: [{type: static, address: 10.0.3.11, netmask: 255.0.255.0}]}]",

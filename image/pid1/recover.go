@@ -69,8 +69,8 @@ func runRecoveryRequest(ctx context.Context) {
 	reportRejection := func(err error) {
 		reportProblem("recover", hw.HardwareProblem{
 			Text: withCause(recoverName+" was not applied", err).Error(),
-			NextStep: "to retry, put a corrected file on the boot partition QUORATE. Do so only if you have " +
-				"verified that the other witnesses are permanently lost (docs/guides/backup.md)",
+			NextStep: "first verify that the other witnesses are permanently lost (docs/guides/backup.md). Only then " +
+				"put a corrected file on the boot partition (QUORATE) to retry",
 		})
 	}
 	const requestFile = bootDir + "/" + recoverName

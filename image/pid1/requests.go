@@ -97,8 +97,8 @@ func runRepairRequest(ctx context.Context, file string, raw []byte) error {
 func grantMachineIDAccess() {
 	for _, file := range hw.IdentityFiles {
 		if err := os.Chown(file, uid, gid); err != nil && !errors.Is(err, os.ErrNotExist) {
-			logf("the witness may not notice if its disk is cloned, so do not start a clone of this disk. The "+
-				"witness has no access to this machine's UUID or serial number: %v", err)
+			logf("the witness has no access to this machine's UUID or serial number. It may not notice if its disk "+
+				"is cloned, so do not start a clone of this disk. Cause: %v", err)
 		}
 	}
 }

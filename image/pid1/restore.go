@@ -123,8 +123,8 @@ func (s *machineSettings) restoreBackup(ctx context.Context, address netip.Addr)
 	defer os.RemoveAll(settings.RestoreDir)
 	defer os.RemoveAll(settings.BootstrapDir)
 	if fileExists(witnessDataDir, "raft") {
-		return errors.New("this machine already has the data (Raft log) of a witness. To erase that data, " +
-			"put a file named factory-reset on the boot partition (QUORATE)")
+		return errors.New("this machine already has witness data (a Raft log). To erase that data, put a file named " +
+			"factory-reset on the boot partition (QUORATE)")
 	}
 	// Most restores do not need this file.
 	clockText, _ := readWitnessFile(filepath.Dir(settings.RestoreDir), restoreRelativePath(settings.ClockFile))
@@ -258,8 +258,9 @@ func ensureTrustedClock(ctx context.Context, providedText, source string) error 
 	}
 	if providedText == "" {
 		if clockIsEstimated.Load() {
-			return fmt.Errorf("the clock of this machine may be wrong, and a restore or recovery needs the correct "+
-				"time. Add a time server to the `ntp` setting, or provide the current time in %s", source)
+			return fmt.Errorf("the clock of this machine may be wrong, because no time server has set it. A restore "+
+				"or recovery needs the correct time. Add a time server to the `ntp` setting, or provide the current "+
+				"time in %s", source)
 		}
 		return nil
 	}

@@ -10,8 +10,8 @@ func logSecureBootState() {
 	case hw.SecureBootOn:
 		logf("Secure Boot is on. This machine boots only software signed with an enrolled key")
 	case hw.SecureBootSetup:
-		logf("Secure Boot is off, and the firmware is in setup mode. " +
-			"Anyone who can write to the disk can boot any software")
+		logf("Secure Boot is off, and the firmware is in setup mode (no platform key is enrolled). Anyone who can " +
+			"write to the disk can boot any software")
 	case hw.SecureBootOff:
 		logf("Secure Boot is off. Anyone who can write to the disk can boot any software")
 	}

@@ -68,8 +68,8 @@ func (sup *supervisor) setUp(
 			reportProblem("file", hw.HardwareProblem{
 				Text: "the files on the boot partition (QUORATE) have problems. Details: " +
 					settings.FormatError(state.Errors),
-				NextStep: "if a setting is wrong, correct it in appliance.yaml on the boot partition. Correct or " +
-					"delete any other file that was rejected",
+				NextStep: "correct wrong settings in appliance.yaml on the boot partition. If the details name " +
+					"another file, correct or delete that file",
 			})
 		}
 		return s, nil
@@ -87,8 +87,8 @@ func (sup *supervisor) setUp(
 			return s, nil
 		}
 	}
-	logf("this machine is not set up yet. Open the setup page shown on the console in a browser, "+
-		"or put a file %s on the boot partition (QUORATE)", settingsFile)
+	logf("this machine is not set up yet. Use a browser to open the setup page. The console shows its address. "+
+		"Alternatively, put the file %s on the boot partition (QUORATE)", settingsFile)
 	// A version that is on trial after an upgrade is confirmed once this flag is set. Without a
 	// witness, it cannot prove more than that it reaches the setup page.
 	sup.versionProven.Store(true)

@@ -88,8 +88,8 @@ func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDow
 	for retry.Sleep(ctx, time.Second) {
 		if sup.versionProven.Load() {
 			if err := sup.loader.confirmVersion(); err != nil {
-				logf("the next reboot may undo the upgrade. "+
-					"The new version is healthy, but making it the default boot entry failed: %v", err)
+				logf("cannot make the new version the default boot entry, although it is healthy. The next reboot "+
+					"may undo the upgrade. Cause: %v", err)
 				return
 			}
 			logf("the new version is healthy and is now the default boot entry")
@@ -99,8 +99,8 @@ func (sup *supervisor) runVersionTrial(ctx context.Context, file string, shutDow
 			return
 		}
 		if time.Since(sup.bootTime) > trialTime {
-			logf("the new version did not become healthy in time. The machine reboots to try it again, or rolls back " +
-				"to the previous version if no boot attempts are left")
+			logf("the new version did not become healthy in time, so the machine reboots. It tries the new version " +
+				"again if a boot attempt is left. Otherwise it rolls back to the previous version")
 			shutDown()
 			return
 		}

@@ -162,8 +162,8 @@ func (t *trybootLoader) setDefaultPartition(part int) error {
 func (t *trybootLoader) stageVersion(running, _ string, from versionSource) error {
 	runningPart, defaultPart := t.bootPartitions()
 	if runningPart == 0 || runningPart != defaultPart {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible. The running version %s is "+
-			"not the SD card's default boot entry. Write the appliance image to the SD card again", running)
+		return fmt.Errorf("the running version %s is not the SD card's default boot entry. A rollback would be "+
+			"impossible if the update failed. Write the appliance image to the SD card again", running)
 	}
 	f, err := t.open(systemA + systemB - runningPart)
 	if err != nil {
@@ -196,8 +196,8 @@ func writeSystem(to partitionStorage, from versionSource) error {
 	}
 	written := io.NewSectionReader(headOverlay{to, firstSector}, 0, int64(len(firstSector))+n)
 	if err := from.checkCopy(written); err != nil {
-		return fmt.Errorf("the copy on the card failed verification. Try the upgrade again. If it fails again, "+
-			"the SD card may be faulty. Result of checking the copy: %w",
+		return fmt.Errorf("the copy on the card failed verification. Try the upgrade again. If it fails again, the "+
+			"SD card may be faulty. Cause: %w",
 			err)
 	}
 	if _, err := to.WriteAt(firstSector, 0); err != nil {

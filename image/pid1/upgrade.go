@@ -47,7 +47,7 @@ func (sup *supervisor) installUpdate(by string) (string, error) {
 		logf("version %s is installed. The machine will reboot into it", event.Version)
 	}
 	if terr := queueEvent(event); terr != nil {
-		logf("the event log may not show the update to version %s. Saving the event failed: %v", event.Version, terr)
+		logf("cannot record the update to version %s in the event log. Cause: %v", event.Version, terr)
 	}
 	return event.Version, err
 }
@@ -130,9 +130,9 @@ func stageEFIFile(dir, running, version string, efi versionSource) error {
 	}
 	isRunning := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
 	if !slices.ContainsFunc(files, isRunning) {
-		return fmt.Errorf("the update was refused, because a rollback would be impossible. The running version's "+
-			"file quorate-%s.efi is missing from EFI/Linux on the boot partition. If you renamed the file, restore "+
-			"its name", running)
+		return fmt.Errorf("the running version's file quorate-%s.efi is missing from EFI/Linux on the boot "+
+			"partition. A rollback would be impossible if the update failed. If you renamed the file, restore its "+
+			"name", running)
 	}
 	for _, f := range files {
 		if !isRunning(f) {
@@ -211,8 +211,8 @@ func writeChecked(name string, from versionSource) error {
 		return err
 	}
 	if err := from.checkCopy(io.NewSectionReader(back, 0, info.Size())); err != nil {
-		return fmt.Errorf("the copy on the disk (%s) failed verification. Try the upgrade again. If it fails "+
-			"again, the disk may be faulty. Result of checking the copy: %w", path.Base(name), err)
+		return fmt.Errorf("the copy on the disk (%s) failed verification. Try the upgrade again. If it fails again, "+
+			"the disk may be faulty. Cause: %w", path.Base(name), err)
 	}
 	return nil
 }

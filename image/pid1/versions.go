@@ -100,9 +100,8 @@ func queueEvent(event update.Event) error {
 	}
 	waiting, err := filepath.Glob(filepath.Join(witnessDataDir, eventQueueDir, "*.yaml"))
 	if err != nil || len(waiting) >= maxQueuedEvents {
-		return errors.Join(fmt.Errorf("the appliance's event queue is full, with %d events still waiting to be "+
-			"logged. This affects only the event log. "+
-			"Check that the witness is running and has a quorum", len(waiting)), err)
+		return errors.Join(fmt.Errorf("the appliance's event queue is full (%d events). This affects only the event "+
+			"log. Check that the witness is running and has a quorum", len(waiting)), err)
 	}
 	number := 0
 	if len(waiting) > 0 { // Glob sorts the names, so the last one has the highest number.

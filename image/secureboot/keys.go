@@ -56,9 +56,8 @@ func GenerateKeys(dir, owner string, trust []*x509.Certificate) error {
 	}
 	for _, name := range keyNames {
 		if _, err := os.Stat(filepath.Join(dir, name+".key")); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("the directory %q already contains keys. "+
-				"Use another directory. Replacing the keys would stop existing machines from booting newly signed "+
-				"images", dir), err)
+			return errors.Join(fmt.Errorf("the directory %q already contains keys. They were not replaced, because "+
+				"existing machines would not boot images signed with new keys. Use another directory", dir), err)
 		}
 	}
 	ownerGUID := make([]byte, util.SizeofEFIGUID)

@@ -85,8 +85,8 @@ func renderQRCode(text string) []string {
 // renderNoNetworkScreen returns the text that the consoles show while the machine has no address.
 func renderNoNetworkScreen(interfaces []networkInterface) string {
 	var b strings.Builder
-	fmt.Fprint(&b, "\nThis witness cannot be set up with a browser yet because it has no network.\n"+
-		"Connect a network cable if no interface has a link. Network interfaces:\n")
+	fmt.Fprint(&b, "\nThis witness cannot be set up with a browser yet because it has no network.\nIf all interfaces "+
+		"below show \"no link\", connect a network cable.\n")
 	for _, c := range interfaces {
 		state := "no link"
 		if c.HasLink {

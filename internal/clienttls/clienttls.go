@@ -44,8 +44,8 @@ func Parse(settings map[string]string) (Policy, error) {
 			"TLS. Set `tls: require`, or remove `ca` and `client_cert`", mode))
 	}
 	if !policy.hasCA && len(policy.names) > 0 {
-		errs = append(errs, errors.New("`server_name` requires `ca`, which is needed to verify the server's name. "+
-			"Set `ca` to the CA certificate of the server, or remove `server_name`"))
+		errs = append(errs, errors.New("`server_name` requires `ca`. Set `ca` to the CA certificate of the server, "+
+			"or remove `server_name`"))
 	}
 	// Database members are reached by IP address, which their certificates seldom contain. The
 	// default verification is therefore replaced: like libpq's verify-ca, verifyServerCert checks

@@ -129,8 +129,9 @@ func (a *CA) signClient(
 func (a *CA) Renew(old *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	cluster, kind, name, ok := PrincipalOf(old)
 	if !ok || kind != KindWitness || cluster != a.Cluster {
-		return nil, fmt.Errorf("the CA of the witness cluster %q renews only its own witness certificates. Check "+
-			"that the certificate and CA files come from the same witness cluster",
+		return nil, fmt.Errorf("the certificate is not a witness certificate of the witness cluster %q. The CA "+
+			"renews only its own witness certificates. Check that the certificate and CA files come from the same "+
+			"witness cluster",
 			a.Cluster)
 	}
 	return a.issueNamed(name, &x509.Certificate{

@@ -32,8 +32,8 @@ func addConstraints(root *x509.Certificate, permitted []string) error {
 		}
 		if CheckName("domain", name) != nil || net.ParseIP(name) != nil {
 			errs = append(errs,
-				fmt.Errorf("the CA cannot be restricted to %q. Specify a DNS domain such as example.com, "+
-					"or an IP range such as 10.0.0.0/8", name))
+				fmt.Errorf("the CA cannot be restricted to %q, which is neither a DNS domain nor an IP range. "+
+					"Specify a domain such as example.com, or a range such as 10.0.0.0/8", name))
 		}
 		if !slices.Contains(root.PermittedDNSDomains, name) {
 			root.PermittedDNSDomains = append(root.PermittedDNSDomains, name)
@@ -70,8 +70,8 @@ func (a *CA) checkPermitted(address string) error {
 	if len(domains) == 0 || slices.ContainsFunc(domains, contains) {
 		return nil
 	}
-	return fmt.Errorf("cannot issue a certificate for %s. The CA permits only the "+
-		"domains %s. Use an IP address, or replace the CA (docs/guides/certificates.md)",
+	return fmt.Errorf("cannot issue a certificate for %s. The CA permits only the domains %s. Use a name in a "+
+		"permitted domain or an IP address, or replace the CA (docs/guides/certificates.md)",
 		address, strings.Join(domains, ", "))
 }
 

@@ -162,8 +162,8 @@ func (m *Credentials) CheckWitness(cluster, name string, now time.Time) error {
 	certCluster, kind, certName, ok := PrincipalOf(m.Leaf)
 	isWitness := ok && kind == KindWitness
 	if !isWitness || certCluster != cluster || certName != name {
-		errs = append(errs, fmt.Errorf("the certificate does not have the URI %s as a subject alternative name. "+
-			"This URI identifies the witness. Reissue the certificate with the URI", uri))
+		errs = append(errs, fmt.Errorf("the certificate does not identify this witness. Reissue it with the URI %s "+
+			"as a subject alternative name", uri))
 	}
 	intermediates := x509.NewCertPool()
 	for _, der := range m.Cert.Certificate[1:] {

@@ -64,9 +64,8 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	}
 	want := nameURI(witnesses, KindQdevice, chain[0].Subject.CommonName).String()
 	if len(chain[0].URIs) != 1 || chain[0].URIs[0].String() != want {
-		return fmt.Errorf("the certificate of %q is not valid for this quorum device. Use the certificate that was "+
-			"issued to your corosync cluster. A valid certificate with this common name has the subject alternative "+
-			"name %s",
+		return fmt.Errorf("the certificate of %q is not valid for this quorum device. Its only URI (subject "+
+			"alternative name) must be %s. Use the certificate that was issued to your corosync cluster",
 			chain[0].Subject.CommonName, want)
 	}
 	return nil

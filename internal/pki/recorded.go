@@ -9,9 +9,8 @@ import (
 )
 
 // ErrNotRecorded is returned for a certificate that a removed witness could have signed.
-var ErrNotRecorded = errors.New("the witnesses have no record of issuing this certificate. " +
-	"It could be forged, as a previously removed witness may still have the CA key. " +
-	"Get a new certificate from the witnesses")
+var ErrNotRecorded = errors.New("the witnesses have no record of issuing this certificate. It could be forged, " +
+	"because a removed witness may still have the CA key. Get a new certificate from the witnesses")
 
 // IssuedCerts gives access to the witnesses' records of the certificates that they have issued.
 type IssuedCerts interface {

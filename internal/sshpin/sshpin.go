@@ -21,8 +21,8 @@ func NewConfig(
 			if slices.ContainsFunc(hostKeys, func(pinned []byte) bool { return bytes.Equal(pinned, key.Marshal()) }) {
 				return nil
 			}
-			return errorf("the SSH host key is not in `host_keys`. If the key of the server has changed, update "+
-				"that setting. The server presented %s", ssh.FingerprintSHA256(key))
+			return errorf("the SSH host key is not in `host_keys`. The server presented %s. If the server's key has "+
+				"changed, update `host_keys`", ssh.FingerprintSHA256(key))
 		},
 	}
 	// A server has keys of several types, and must be asked for one that is pinned.

@@ -154,7 +154,7 @@ func (rt *restoreTest) checkRestored(m *vm, incarnation int) {
 		rt.t.Fatalf("now: %+v\nbefore: %+v", now, rt.previousStatus)
 	}
 	rt.waitForCtlOutput(rt.clientDir, m, fmt.Sprintf(
-		"new ID is %s, and its restore counter (incarnation) is %d.", now.ClusterID, incarnation),
+		"new witness cluster ID %s, incarnation %d,", now.ClusterID, incarnation),
 		"events")
 	rt.previousStatus = now
 }

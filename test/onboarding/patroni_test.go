@@ -126,7 +126,7 @@ func TestPatroniInEightCommands(t *testing.T) {
 	}
 	for _, want := range []string{
 		"The watchdog is verified, and Patroni is configured to require it",
-		"db2: a failover will not rely on this host's watchdog",
+		"db2: this host has no usable watchdog, so a failover will not rely on one",
 	} {
 		if !strings.Contains(output, want) {
 			t.Errorf("the scripts did not report %q", want)
@@ -155,7 +155,7 @@ func TestPatroniInEightCommands(t *testing.T) {
 
 	// The script restarts a running Patroni only while it is paused, and PostgreSQL keeps running.
 	rerunScript := "ssh root@10.0.1.21 python3 - < demo.py"
-	s.expectFailure("w1", "cd /root && "+rerunScript, "pause the cluster first")
+	s.expectFailure("w1", "cd /root && "+rerunScript, "the cluster is not paused")
 	s.runShell("db1", patronictl+"pause --wait")
 	if out := s.runShell("w1", "cd /root && "+rerunScript); !strings.Contains(out, "PostgreSQL kept running") {
 		t.Errorf("in pause: %s", out)

@@ -135,7 +135,7 @@ func TestAdoptionFailures(t *testing.T) {
 			"[Service]\nExecStart=/opt/confd -watch\n[Install]\nWantedBy=multi-user.target\n")
 		runShell(t, primary.Host, "systemctl enable templates")
 		defer runShell(t, primary.Host, "systemctl disable templates")
-		expectFailure(t, primary, "", "nothing was changed", "pause the cluster first", "KillMode=process",
+		expectFailure(t, primary, "", "nothing was changed", "the cluster is not paused", "KillMode=process",
 			"no witness accepts requests", "--ignore-reader etcdctl", "confd (templates.service)")
 	})
 	t.Run("a restart would affect other programs", func(t *testing.T) {
@@ -155,7 +155,8 @@ func TestAdoptionFailures(t *testing.T) {
 		addDropIn(t, "patroni", "[Unit]\nPartOf=etcd.service")
 		must.Get(s.callREST(t.Context(), primary, "/config", `-X PATCH -d '{"synchronous_mode": true}'`))(t)
 		s.waitStreaming(t, primary, "sync")
-		s.runScript(t, primary, "--check", 0, "stopping etcd.service would stop Patroni",
+		s.runScript(t, primary, "--check", 0,
+			"depends on etcd.service, so stopping the old DCS would stop Patroni",
 			"replication will be asynchronous")
 	})
 	s.setPaused(t, true)
@@ -167,15 +168,15 @@ func TestAdoptionFailures(t *testing.T) {
 			t.Skip("only Debian 12 has both versions of vip-manager")
 		}
 		addDropIn(t, "vip-manager", "ExecStart=\nExecStart=/usr/bin/vip-manager --config=/etc/patroni/vip-manager.yml")
-		expectFailure(t, primary, "", "nothing was changed", "would remove the virtual IP "+virtualIP, "etcd v2")
+		expectFailure(t, primary, "", "nothing was changed", "will remove the virtual IP "+virtualIP, "etcd v2")
 	})
 	t.Run("Patroni cannot reach the witnesses", func(t *testing.T) {
 		blockWitnesses(t, "meta skuid postgres")
-		expectFailure(t, primary, "--timeout 30", "was not moved", "Patroni runs with it again")
+		expectFailure(t, primary, "--timeout 30", "was not switched", "Patroni is running again")
 	})
 	t.Run("vip-manager fails after Patroni has moved", func(t *testing.T) {
 		addDropIn(t, "vip-manager", "ExecStartPre=/usr/bin/test ! -e /etc/patroni/witnesses-shop")
-		expectFailure(t, primary, "", "was not moved", "vip-manager.service", "Patroni runs with it again")
+		expectFailure(t, primary, "", "was not switched", "vip-manager.service", "Patroni is running again")
 		leader := s.etcd.Run(t, "etcdctl", "--endpoints", etcdIP+":2379", "get", "/service/shop/leader")
 		must.Contain(t, leader, primary.name)
 	})

@@ -193,7 +193,7 @@ func (r *callsFixture) peerProbes() callProbes {
 			fmt.Fprintf(conn, "Q\x00%c%s", len(greeting), greeting)
 			isAccepted(3, `"refuse"`) // Make the call even if the greeting was refused.
 			fmt.Fprintf(conn, "\x00\x00\x00%c12345678%c\x00\x00\x01\x00%s", 13+len(method), len(method), method)
-			return isAccepted(4, "which this witness does not support")
+			return isAccepted(4, "does not support the internal call")
 		}
 	}
 	return probes

@@ -19,8 +19,8 @@ import (
 // given cause.
 func (a *auditFixture) waitForImpairment(name, cause string) {
 	a.t.Helper()
-	const impact = "unprotected: one more witness failure would cause a loss of quorum: "
-	a.waitForStatus(impact+"2 of 3 witnesses are healthy.\n  - Witness "+name, cause)
+	const impact = "unprotected: 2 of 3 witnesses are healthy, so one more failure would cause a loss of quorum"
+	a.waitForStatus(impact+".\n  - Witness "+name, cause)
 }
 
 // putKey stores a value through the etcd API of w1.

@@ -75,7 +75,7 @@ func TestAddressChangeOfJoinedWitness(t *testing.T) {
 		r.waitUntilServingAt("w2", ip)
 		r.waitForOutput("witnessctl witness list --server https://10.0.3.11:8080", ip+":7400", "https://"+ip+":8080")
 		r.waitForOutput("witnessctl events",
-			"the address of witness w2 is now "+ip+":7400. Its name server address was also updated")
+			"the address of witness w2 is now "+ip+":7400. The witnesses updated its name server address")
 		r.eventually("the name server", func() error {
 			out, err := r.untrustedHost.TryRun(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
 			return errors.Join(err, lab.CheckContains(out, ip))

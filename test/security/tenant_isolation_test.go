@@ -75,7 +75,8 @@ func TestTenantIsolation(t *testing.T) {
 	}
 	for callerName, maySee := range map[string]bool{"admin": true, "wild": true, "calm": false} {
 		_, status := r.callerWithCert(callerName).atWitness(1).call("GET", "/v1/status?consistent=true", "", nil)
-		if strings.Contains(status, "of 256 used by wild") != maySee {
+		if strings.Contains(status, "of 256). When the quota is full, only that client") != maySee ||
+			strings.Contains(status, "client wild is using most of its quota for leases") != maySee {
 			t.Errorf("another witness shows the wrong lease usage to %s: %s", callerName, status)
 		}
 	}

@@ -315,7 +315,7 @@ func (r *patroniFixture) testBlockedFailover() {
 	r.runSectionCommands()
 	code, out := r.runShell(remedy)
 	must.Equal(t, code, 0, out)
-	r.waitForText("confirmed that its host is off", "Write downtime")
+	r.waitForText("its host is off, as confirmed by", "Write downtime")
 	newPrimary := lab.WaitValue(t, lab.DefaultTimeout, "the next leader", r.db.Leader)
 	r.waitForText(oldPrimary.Name + " → " + newPrimary.Name)
 	r.activateElement("link", "demo")

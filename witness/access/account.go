@@ -84,8 +84,8 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	case old.LinkedAccount(c.Login) == c.Account:
 		return nil
 	case old.LinkedAccount(c.Login) != "":
-		return entry.Errorf(entry.CodeConflict, "Quorate has linked the login %q to an SSO account that is not "+
-			"yours. Someone else may have had this login name before you. Ask an admin to check the login",
+		return entry.Errorf(entry.CodeConflict, "the login %q is already linked to a different SSO account. Someone "+
+			"else may have had this login before you. Ask an admin to check who owns the login",
 			c.Login)
 	case tx.State.PrincipalByAccount(c.Account) != nil:
 		return entry.Errorf(entry.CodeConflict, "cannot sign in as %q. Your identity provider account is already "+

@@ -107,8 +107,8 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 		}
 	}
 	if caller.Kind != KindUser && slices.Contains(userOnlyPermissions, permission) {
-		return newDenial("access.user-required", "account %s is a %s, but the %s permission is only for human users. "+
-			"Repeat the request with your personal credentials", caller.Name, caller.Kind, permission)
+		return newDenial("access.user-required", "account %s is a %s, but the `%s` permission is only for human "+
+			"users. Repeat the request with your personal credentials", caller.Name, caller.Kind, permission)
 	}
 	if !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(permission) }) {
 		suitableRoles := strings.Join(RolesWithPermission(permission), " or ")
@@ -125,9 +125,9 @@ func (s *Directory) authorizeOne(caller Caller, permission Permission, target Ta
 			caller.Name, target.Member, target.Cluster, grants[otherMemberIndex].Member)
 	}
 	if !isCovered && target.Member == AnyMember {
-		return newDenial("access.scope", "account %s cannot act for this host in cluster %[3]s. The host runs no "+
-			"configured member, so the request needs the %[2]s permission for the whole cluster. Check the host and "+
-			"cluster names in agent.yaml. Current roles: %[4]s",
+		return newDenial("access.scope", "account %s cannot act for this host in cluster %[3]s. No member of that "+
+			"cluster is configured on this host. Check the host and cluster names in agent.yaml. If they are "+
+			"correct, the account needs the `%[2]s` permission for the whole cluster. Current roles: %[4]s",
 			caller.Name, permission, target.Cluster, formatGrants(grants))
 	}
 	if !isCovered {
@@ -273,8 +273,8 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	if target.Requester != "" {
 		if requesterHost, known = s.Scopes.RequesterHost(target.Requester, target.Host); !known {
 			return newDenial("access.requester", "the requester %q is not a configured host, address or member. Set "+
-				"the field `requester` to the cluster member that is asking for the host to be "+
-				"fenced", target.Requester)
+				"--requester (`requester` in the API) to the cluster member that requests the "+
+				"fencing", target.Requester)
 		}
 	}
 	_, isInCluster := s.Placements[target.Host]
@@ -297,14 +297,14 @@ func (s *Directory) checkFenceRequester(caller Caller, grants, tokenGrants []Gra
 	case principalAllows && (len(tokenGrants) == 0 || slices.ContainsFunc(tokenGrants, allowsRequest)):
 		return Decision{}
 	case requesterHost == "":
-		return newDenial("access.vote", "account %s cannot power host %s off or on without a requester. Set "+
+		return newDenial("access.vote", "account %s must name a requester to switch the power of host %s. Set "+
 			"--requester (`requester` in the API) to the cluster member that sends the request. That member must be "+
 			"the primary, or a corosync node that has the quorum device's vote",
 			caller.Name, target.Host)
 	}
-	return newDenial("access.requester", "account %s is not allowed to request fencing on behalf of %s. Use that "+
-		"member's own account, or correct --requester (`requester` in the API). A role with as=HOST can act only for "+
-		"that host. Current roles: %s",
+	return newDenial("access.requester", "account %s is not allowed to request fencing on behalf of %s. A role with "+
+		"as=HOST can act only for that host. Correct --requester (`requester` in the API), or use the account of "+
+		"that requester. Current roles: %s",
 		caller.Name, target.Requester, formatGrants(grants))
 }
 

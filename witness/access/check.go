@@ -126,9 +126,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	switch {
 	case !textutil.IsValidName(t.ID) || !isHash || t.ExpiresAt < 0:
 		return entry.Errorf(entry.CodeInvalid,
-			"the token was not created, because its expiry time, ID or hash is invalid. "+
-				"Check the lifetime that you requested. "+
-				"If the lifetime is valid, report this as a bug")
+			"the token was not created. Check that the lifetime you requested is valid. If it is, report this as a "+
+				"bug: the token's expiry time, ID or hash is invalid")
 	case len(t.CreatedBy)+len(t.Description) > maxTextBytes:
 		return entry.Errorf(entry.CodeInvalid, "the token was not created, because its description is too long. "+
 			"The description and the creator's name can have at most %d bytes together", maxTextBytes)
@@ -143,8 +142,8 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 	}
 	if len(t.Accounts) > maxAccountsBytes {
 		return entry.Errorf(entry.CodeExhausted,
-			"the token was not created, because its chain of issuers is too long. Each token records who issued it, "+
-				"who issued that user's credential, and so on. Sign in directly with SSO and try again")
+			"the token was not created, because its chain of issuers is too long. This can happen when one token "+
+				"creates another, many times in a row. Sign in directly with SSO and try again")
 	}
 	if p, _ := s.PrincipalByToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)

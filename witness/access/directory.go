@@ -358,7 +358,7 @@ func (s *Directory) ExplainKeyDenial(name, key string) Decision {
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
 		return newDenial(rule, "the etcd keys under /%s/%s/ belong to no configured Patroni cluster. Use `witnessctl "+
-			"cluster adopt` to add the Patroni cluster that uses these keys, and to create its certificate and role",
+			"cluster adopt` to add the cluster. That command also creates the cluster's certificate and role",
 			textutil.TruncateName(parts[1]), textutil.TruncateName(parts[2]))
 	}
 	return newDenial(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster",

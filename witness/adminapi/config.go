@@ -21,7 +21,7 @@ type ConfigApplyResponse struct {
 	Applied bool              `json:"applied" doc:"true if the change was applied; false if this was a dry run, nothing changed, or the change is waiting for approval"`
 	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes to running services, such as the loss of fencing or of a DNS name. To accept them, list each affected service in the 'confirm' parameter"`
+	Losses  []host.Loss       `json:"losses" doc:"the disruptions that this change causes, such as the loss of fencing or of a DNS name. To accept them, list the 'name' of each entry in the 'confirm' parameter"`
 
 	Risks *risk.Change `json:"risks,omitempty" doc:"the risks to business services that the change would add or remove. Returned only for a dry run, and absent if nothing would change or no business services are configured"`
 

@@ -16,7 +16,7 @@ type RisksBody struct {
 // RiskHistoryBody lists when risks were opened and closed.
 type RiskHistoryBody struct {
 	api.Meta
-	Complete bool         `json:"complete" doc:"whether the risk history covers the whole requested period; false if recording began after the start of that period, if the history reached its size limit, or if a restore of the witnesses left a gap"`
+	Complete bool         `json:"complete" doc:"true if the risk history covers the whole requested period. It can be incomplete for three reasons: recording began too late, the history reached its size limit, or the witnesses were restored from a backup"`
 	Periods  []RiskPeriod `json:"periods" doc:"the periods during which each risk existed, ordered by their start"`
 }
 

@@ -40,8 +40,8 @@ type Incident struct {
 	ConditionsTotal int             `json:"conditions_total" doc:"the total number of problems in the incident, including those omitted from 'conditions'"`
 	Alerts          []IncidentAlert `json:"alerts" doc:"up to 10 open alerts that report the incident's problems"`
 
-	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"the clusters whose primary can stay writable without the witnesses (failsafe mode), according to the primary's last report. Present only if the incident is a loss of the witness quorum"`
-	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary may stop accepting writes during the witness outage, because failsafe mode is unavailable or its state is unknown. Corosync clusters are not listed. Present only if the incident is a loss of the witness quorum"`
+	WithFailsafe    ClusterNames `json:"with_failsafe,omitzero" doc:"the clusters whose primary last reported that failsafe mode is available. Such a primary can stay writable without the witnesses. Present only in an incident in which the witnesses lost quorum"`
+	WithoutFailsafe ClusterNames `json:"without_failsafe,omitzero" doc:"the clusters whose primary may stop accepting writes during the witness outage, because failsafe mode is unavailable or its state is unknown. Corosync clusters are not listed. Present only in an incident in which the witnesses lost quorum"`
 }
 
 // IncidentAlert is an open alert that reports a problem of an incident.
@@ -59,7 +59,7 @@ type AffectedCluster struct {
 	Primary string        `json:"primary,omitempty" doc:"the member that is the primary; absent if there is none"`
 	// Transition is shown as the progress of the incident, or as what the witnesses have done.
 	Transition *api.Transition `json:"run,omitempty" doc:"the failover or switchover that is in progress, or the failover that the incident has caused"`
-	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"how the failover established that the old primary had stopped, such as by a confirmed power-off; absent until the old primary has lost its role"`
+	Evidence   api.Evidence    `json:"evidence,omitempty" doc:"the reason why the old primary counts as stopped, such as a confirmed power-off. Absent until the old primary has lost its role"`
 
 	MultiPrimary  bool `json:"multi_primary,omitempty" doc:"true if all members accept writes, as in a Galera cluster"`
 	NoReplicaLeft bool `json:"no_replica_left,omitempty" doc:"true if every member except the primary is fenced, unreachable or disconnected"`
@@ -72,7 +72,7 @@ type AffectedCluster struct {
 type HostActions struct {
 	CanFence      []string `json:"can_fence,omitempty" doc:"the cluster's hosts that your account may power off"`
 	CanConfirmOff []string `json:"can_confirm_off,omitempty" doc:"the cluster's hosts that your account may manually confirm as powered off"`
-	NeedsApproval []string `json:"needs_approval,omitempty" doc:"the hosts in 'can_fence' or 'can_confirm_off' for which a second user must approve a manual failover or a manual power-off confirmation"`
+	NeedsApproval []string `json:"needs_approval,omitempty" doc:"the hosts for which a manual action needs a second user's approval. The action is a failover ('can_fence') or a power-off confirmation ('can_confirm_off')"`
 }
 
 // ClusterNames is a shortened list of clusters.

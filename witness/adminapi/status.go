@@ -45,7 +45,7 @@ type StatusBody struct {
 type TopologyBody struct {
 	api.Meta
 	topology.Map
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"for each running cluster: whether failover would work if the primary's host failed, if that host failed together with its BMC, and if its whole site failed"`
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"whether each running cluster could fail over. There are three scenarios: the primary's host fails, that host and its BMC fail, or its whole site fails"`
 }
 
 // Overview contains the data for the start page of the web UI, limited to what the caller may see.

@@ -52,9 +52,8 @@ func Open(
 		"stops_service_within", time.Duration(a.selfFence.TimeoutSeconds)*time.Second,
 		"reset", config.SelfFencing.Reset)
 	for _, missing := range a.selfFence.MissingProtections {
-		log.Warn("self-fencing may be late or fail if this host runs out of CPU time or memory. The self-fencing " +
-			"process could not obtain " +
-			missing)
+		log.Warn("the self-fencing process could not obtain " + missing +
+			". Self-fencing may be late or fail if this host runs out of CPU time or memory")
 	}
 	a.socket = listenFailsafe(config.Failsafe, log)
 	for _, lease := range config.Leases {

@@ -72,8 +72,8 @@ func (c *execDriver) sendDeadlineToSupervisor() {
 // A goroutine forwards signals to the command, and ends the run when the command exits.
 func (c *execDriver) Promote(ctx context.Context, self driver.Holder) error {
 	if c.supervised.Load() != nil {
-		return errors.New("`witness-agent exec` acquired the lease again, but runs its command only once. To repeat " +
-			"the command, start a new `witness-agent exec` after this one has exited")
+		return errors.New("the command was already started once, and `witness-agent exec` never repeats it. To run " +
+			"the command again, start a new `witness-agent exec` after this one has exited")
 	}
 	if err := ctx.Err(); err != nil {
 		return err

@@ -154,11 +154,10 @@ func (h *leaseHandler) openFailsafe(socket *failsafeSocket, store *diskStore) er
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. The file "+
-			"may record that this member told a running primary that it will not take over. If you delete the "+
-			"file too early, you therefore risk split-brain. First wait for the lease TTL of cluster %s. Then "+
-			"also wait for the duration that the primary's agent logged at startup as `stops_service_within`. Only "+
-			"then delete %s and start the agent again. Cause: %w",
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. Do not delete the "+
+			"file yet, or you risk split-brain. It may hold this member's promise not to take over from a running "+
+			"primary. Wait for the sum of two durations: the lease TTL of cluster %s, and the `stops_service_within` "+
+			"value in the startup log of the primary's agent. Then delete %s and start the agent again. Cause: %w",
 			h.Name, link.path, err)
 	}
 	h.failsafe = link

@@ -98,8 +98,8 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 		} else if client.IsFinal(err) {
 			// The lease does not depend on the token.
 			h.log.Warn(
-				"cannot get a fencing token from the witnesses. "+
-					"The promotion continues, but hook scripts get no token to prove that this member is the primary",
+				"cannot get a fencing token from the witnesses. The promotion continues, but hook scripts run "+
+					"without a token",
 				"err", err,
 			)
 			break
@@ -115,7 +115,7 @@ func (h *leaseHandler) promoteService(ctx context.Context, job *core.Job, driver
 	// Give self-fencing the environment, including the token, for the commands with which it would
 	// stop the service.
 	if err := h.selfFence.Send(ctx, selffence.Request{Lease: h.Name, Term: job.Term, Scope: new(scope)}); err != nil {
-		return fmt.Errorf("the agent could not prepare self-fencing, which a primary requires: %w", err)
+		return fmt.Errorf("cannot prepare self-fencing: %w", err)
 	}
 	// Self-fencing learns the process group of each running command, so that it can kill the
 	// command before it stops the service.

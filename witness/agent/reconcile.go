@@ -28,8 +28,7 @@ func (h *leaseHandler) runReconciler(ctx context.Context) {
 		err := d.Reconcile(turn)
 		cancel()
 		if err != nil && !failed && ctx.Err() == nil {
-			h.log.Warn("the periodic check of the database's replication failed, and will be retried. "+
-				"If the failure persists, fix the cause that the `err` field shows", "err", err)
+			h.log.Warn("the periodic replication check failed. The agent keeps retrying", "err", err)
 		}
 		failed = err != nil
 	}

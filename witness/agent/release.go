@@ -81,8 +81,8 @@ func (j *releaseJob) startReleaser(cmd *exec.Cmd, log *slog.Logger) {
 			"failed and fence it. To prevent that, start the agent again", "err", err)
 		return
 	}
-	log.Warn("the lease is not released yet, because no witness has confirmed the release. "+
-		"A background process keeps trying to release the lease", "pid", cmd.Process.Pid)
+	log.Warn("no witness has confirmed the release of the lease yet. A background process keeps trying to release "+
+		"it", "pid", cmd.Process.Pid)
 }
 
 // releaserWouldBeKilled reports whether all processes of this one's container or systemd unit are

@@ -250,8 +250,8 @@ func (b *State) RecordDelivery(c Delivered, wall int64) (*Alert, *entry.Error) {
 	d := a.Delivery(c.Receiver)
 	if c.Notification <= d.LastDelivered || c.Notification > a.Notification || d.LastDue == 0 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"an outdated delivery confirmation was ignored. No action is needed. "+
-				"Details: notification %d of alert %d is not pending for receiver %s",
+			"the delivery was not recorded, because the notification is not pending. No action is needed. Details: "+
+				"notification %d of alert %d, receiver %s",
 			c.Notification, c.Alert, textutil.TruncateName(c.Receiver))
 	}
 	d.FirstDelivered = cmp.Or(d.FirstDelivered, c.Notification)

@@ -16,7 +16,7 @@ type ConfigChange struct {
 
 	BaseVersion  uint64 `json:"base_version" doc:"the configuration version on which the change is based"`
 	Version      uint64 `json:"version,omitempty" doc:"the configuration version that the change created; absent if it was not applied"`
-	Differences  int    `json:"differences" doc:"the number of differences between the old and the new configuration; 0 for a restore of the witnesses' data, whose differences are not counted"`
+	Differences  int    `json:"differences" doc:"the number of differences between the old and the new configuration. It is always 0 if the change records a restore of the witnesses' data"`
 	RestoredFrom string `json:"restored_from,omitempty" doc:"the source from which the witnesses' data was restored. The field is present only if the change records such a restore"`
 
 	Decision *ChangeDecision `json:"decision,omitempty" doc:"the user who approved, rejected or reviewed the change, with the time and the reason; absent if no user has done so"`

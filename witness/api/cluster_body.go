@@ -39,7 +39,7 @@ type QnetdInfo struct {
 	// CertRequired is true if clients must present a TLS certificate.
 	CertRequired   bool    `json:"client_certificate_required"`
 	Clients        int     `json:"clients" doc:"the number of corosync-qdevice clients connected to this witness"`
-	ContactTimeout float64 `json:"contact_limit" doc:"a timeout in seconds. If this witness cannot reach the Raft leader for this long, it disconnects its corosync-qdevice clients"`
+	ContactTimeout float64 `json:"contact_limit" doc:"how many seconds this witness may be out of contact with the Raft leader. After that, it disconnects its corosync-qdevice clients"`
 }
 
 // QnetdBody is the status of the quorum device. It includes the information that
@@ -103,13 +103,13 @@ type QnetdNode struct {
 	TLS bool `json:"tls"`
 	// CertificateVerified is true if the witness has verified the node's client certificate.
 	CertificateVerified bool    `json:"certificate_verified"`
-	Vote                string  `json:"vote" doc:"the quorum device's last reply to the node about its vote. ACK grants the vote, and NACK denies it. After any other reply, see 'last_vote' for the last decision"`
+	Vote                string  `json:"vote" doc:"the quorum device's last reply to the node. ACK grants the vote, and NACK denies it. Other replies, such as WAIT_FOR_REPLY, decide nothing, so see 'last_vote' instead"`
 	LastVote            string  `json:"last_vote" doc:"the last decision that the quorum device sent to the node: ACK (the node has the vote) or NACK (it does not)"`
 	Witness             string  `json:"witness" doc:"the witness to which the node is connected"`
 	Age                 float64 `json:"age" doc:"seconds since the node connected, measured by the witnesses' internal clock"`
 	Quorate             bool    `json:"quorate" doc:"whether the node reports that it has quorum"`
-	NodeTimeout         float64 `json:"node_timeout" doc:"a timeout in seconds. If the node sends no message for this long, the witness disconnects the node"`
-	WitnessTimeout      float64 `json:"witness_timeout" doc:"a timeout in seconds. If the witness that serves this node cannot reach the Raft leader for this long, the node is treated as disconnected"`
+	NodeTimeout         float64 `json:"node_timeout" doc:"how many seconds the witness waits for a message from the node before it disconnects the node"`
+	WitnessTimeout      float64 `json:"witness_timeout" doc:"how many seconds the node's witness may be out of contact with the Raft leader. After that, the node counts as disconnected"`
 }
 
 // LeaseBody is the HTTP response to a member's call to acquire, renew or release a lease.
@@ -230,7 +230,7 @@ type TransitionSummary struct {
 	Cluster string `json:"cluster"`
 	// ID is the Raft log index at which the transition started.
 	ID   uint64    `json:"id"`
-	Kind string    `json:"kind" doc:"'failover', 'switchover', 'handover' (the primary stepped down on its own, and another member took over) or 'interruption' (writes stopped for a while, but the primary did not change)"`
+	Kind string    `json:"kind" doc:"what happened: 'failover', 'switchover', 'handover' or 'interruption'. In a handover, the primary stepped down on its own, and another member took over. In an interruption, writes stopped for a while, but the primary did not change"`
 	Time time.Time `json:"time" doc:"the start of the failover or switchover, which is the time of its first recorded phase"`
 	// From is the previous primary, and To is its successor.
 	From          string  `json:"from,omitempty"`

@@ -25,7 +25,7 @@ type PoolOverrideRequest struct {
 	// State is the override to apply. The values up and down override the health of a target, and
 	// primary selects it. prepare lowers the TTL before a change. hold freezes the DNS responses
 	// until release. clear removes an override.
-	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear" doc:"the override to apply. 'up' and 'down' set the health of a target, and 'primary' selects the target. 'prepare' lowers the TTL. 'hold' freezes the DNS responses until 'release'. 'clear' removes an override"`
+	State    string `json:"state" enum:"up,down,primary,prepare,hold,release,clear" doc:"the override to apply. 'up' and 'down' override the health of a target (server). 'primary' makes a target the pool's primary. 'prepare' lowers the TTL before a planned change. 'hold' freezes the DNS responses, and 'release' unfreezes them. 'clear' removes an override"`
 	Target   string `json:"target,omitempty" maxLength:"63" doc:"the pool target (server) to override. Omit it if the field 'state' is 'prepare', 'hold' or 'release', which apply to the whole pool. If 'state' is 'clear', omit this field to remove the overrides of all targets"`
 	Duration string `json:"for,omitempty" doc:"how long the override lasts, such as 30m; by default, until it is cleared"`
 	By       string `json:"by,omitempty" doc:"your name, for the audit log. If you are authenticated, your account name is recorded instead"`

@@ -52,7 +52,7 @@ type Attribution struct {
 	Ticket      string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
-	Accounts    string `json:"accounts,omitempty" doc:"other identities that could have used the requester's credential. These are the users who issued the credential, and the requester's single sign-on accounts"`
+	Accounts    string `json:"accounts,omitempty" doc:"the requester's single sign-on accounts, and the users who issued the requester's credential. Quorate uses this list to stop users from approving their own requests"`
 }
 
 // CollectorStatus is the progress of forwarding the audit log to one syslog collector.

@@ -30,7 +30,7 @@ type FencePath struct {
 // would confirm a power-off while the host keeps running.
 type DeviceTrust struct {
 	Device      string `json:"device"`
-	ReportedOn  bool   `json:"reported_on,omitempty" doc:"true once the fence device has correctly reported the running host as powered on; reset if the device later reports the running host as off"`
+	ReportedOn  bool   `json:"reported_on,omitempty" doc:"true if the fence device has reported power on while the host was running. It becomes false again if the device wrongly reports power off"`
 	FollowsHost bool   `json:"tested,omitempty" doc:"true if an earlier power-off has shown that the fence device controls this host"`
 	WrongReason string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
 	// Witness is the witness that reported the last change.

@@ -77,8 +77,8 @@ type MemberReport struct {
 	// Redis replication ID. Omit it if the histories are independent, as GTID domains are.
 	CurrentHistory string `json:"current_history,omitempty" maxLength:"128"`
 
-	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary from which this member replicates. Omit this field if the member's data has diverged from that primary's data"`
-	After   uint64 `json:"after,omitempty" doc:"the epoch (promotion counter) of the old primary. Send this field only if the member read its replication position (the field 'position') after the old primary had stopped"`
+	Follows uint64 `json:"follows,omitempty" doc:"the epoch (promotion counter) of the primary that this member replicates from. Omit this field if the member's data has diverged from that primary"`
+	After   uint64 `json:"after,omitempty" doc:"confirms that the field 'position' was read after the old primary had stopped. Set it to the old primary's epoch (promotion counter). Omit it if the position may have been read earlier"`
 	// LostWrites describes the writes of this former primary that the new primary lacks; it is
 	// recorded as an event.
 	LostWrites string `json:"lost_writes,omitempty" maxLength:"500"`
@@ -166,7 +166,7 @@ type LeaseResponse struct {
 	// Lease is the name of the lease cluster.
 	Lease      string `json:"lease"`
 	Epoch      uint64 `json:"epoch" doc:"the cluster's promotion counter (epoch); it keeps its last value while no member holds the lease"`
-	HoldsLease bool   `json:"holds" doc:"true if the requesting member holds the lease. The lease is valid for the number of seconds in the field 'ttl', counted from just before the member sent the request"`
+	HoldsLease bool   `json:"holds" doc:"true if the requesting member holds the lease. The lease lasts 'ttl' seconds. Start counting just before you send the request, not when the response arrives"`
 	TTL        int64  `json:"ttl" doc:"seconds until the requesting member's session with the witnesses expires, unless the member renews it; 0 if the session has ended"`
 	// Action is what the client must do. serve: run as the primary. release: stop accepting writes,
 	// then release the lease. follow: replicate from the lease holder. acquire: the lease is free,

@@ -146,7 +146,7 @@ type ReportNoteRequest struct {
 // TasksBody lists the running steps that one agent has to perform.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"the tasks (recovery plan steps) that this agent must run. Each task has a unique 'key' and must run only once. The list may be stale unless it was fetched with consistent=true. Fetch it that way before starting or stopping a task"`
+	Tasks []Task `json:"tasks" doc:"the tasks (recovery plan steps) that this agent must run. Each task has a unique 'key' and must run only once. The list may be stale, so fetch it with consistent=true before you start or stop a task"`
 }
 
 // TaskOutcomeResponse is the response to a [TaskOutcome]. Only the first outcome of a step is

@@ -77,7 +77,7 @@ type ServiceAddressStatus struct {
 // Announcement is what one witness announces for an address.
 type Announcement struct {
 	Witness string `json:"witness"`
-	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route from the witness named in 'witness'. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the route reflects a change that the witness answering this API call has not seen yet. 'standby': the route is not in use, because the named witness has stopped serving the anycast address. 'missing': no router receives the route. 'unknown': the state could not be determined"`
+	State   string `json:"state" enum:"current,stale,newer,standby,missing,unknown" doc:"the state of the route that the witness announces. 'current': the route is up to date. 'stale': the route is outdated. 'newer': the route is more recent than the data in this API response. 'standby': the witness has stopped serving the anycast address, so the route is unused. 'missing': no router receives the route. 'unknown': the state could not be determined"`
 	NextHop string `json:"next_hop,omitempty" doc:"the next hop of the route; absent if the next hop is the witness itself"`
 	MED     uint32 `json:"med,omitempty" doc:"the MED attribute. Routers prefer the route with the lowest value"`
 }

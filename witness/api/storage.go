@@ -44,7 +44,7 @@ type StorageReport struct {
 type StorageLayout struct {
 	ID       string           `json:"id,omitempty" maxLength:"64" doc:"the ID of the GlusterFS volume, or the fsid of the Ceph cluster"`
 	Groups   []StorageGroup   `json:"groups,omitempty" maxItems:"500" doc:"the GlusterFS replica sets, or the group of Ceph monitors. Each group needs its own quorum"`
-	OSDs     []StorageMember  `json:"osds,omitempty" maxItems:"2000" doc:"the Ceph OSDs. One entry represents all OSDs with the same address, state and zone (the site's CRUSH bucket in stretch mode)"`
+	OSDs     []StorageMember  `json:"osds,omitempty" maxItems:"2000" doc:"the Ceph OSDs. OSDs with the same address, state and zone share one entry. In stretch mode, the zone is the site's CRUSH bucket"`
 	Healing  bool             `json:"healing,omitempty" doc:"true if some copies of the data are outdated"`
 	Warnings []StorageWarning `json:"warnings,omitempty" maxItems:"20" doc:"the unsafe settings"`
 }

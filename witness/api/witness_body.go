@@ -41,7 +41,7 @@ type SettingsRequest struct {
 	// ConfirmTimeout is the number of seconds within which the change must be confirmed; the
 	// default is 180.
 	ConfirmTimeout float64 `json:"limit,omitempty" minimum:"30" maximum:"1800"`
-	Force          bool    `json:"force,omitempty" doc:"apply the change even if the quorum depends on this witness. The witnesses lose quorum if the change makes this witness unreachable"`
+	Force          bool    `json:"force,omitempty" doc:"apply the change even if the other witnesses have no quorum without this one. Quorum is then lost if the change makes this witness unreachable"`
 	// DryRun checks the request without changing anything.
 	DryRun bool `json:"dry_run,omitempty"`
 }

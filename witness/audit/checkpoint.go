@@ -192,9 +192,9 @@ func (tx Tx) applySetSigningKey(cmd SetSigningKey) {
 		return
 	case old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
-			"this witness cannot register a signing key. The limit of %d witnesses with a signing key is reached. "+
-				"Removed witnesses still count toward this limit. "+
-				"Keep at least one witness running that already has a key, so that the log is still signed", maxSigners)
+			"this witness cannot register a signing key. The limit is %d witnesses with a key, including removed "+
+				"ones. Only witnesses that already have a key can sign the audit log, so keep at least one of them "+
+				"running", maxSigners)
 		return
 	case cmd.Witness == "" || len(cmd.Witness) > textutil.MaxNameBytes:
 		tx.Err = entry.Errorf(entry.CodeInvalid,
@@ -251,8 +251,8 @@ func (tx Tx) applyCheckpoint(checkpoint Checkpoint) {
 	usesActiveKey := activeKey != nil && activeKey.ID == checkpoint.KeyID
 	isThisCluster := checkpoint.ClusterID == fmt.Sprintf("%016x", tx.State.ClusterID)
 	if !usesActiveKey || !isThisCluster || len(checkpoint.HeadHash) != 2*sha256.Size {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the witness cluster rejected this witness's signature. "+
-			"The signature was made with an inactive key, belongs to another witness cluster, or is malformed")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the witness cluster rejected this witness's signature. The "+
+			"signature uses an inactive key, names another witness cluster, or is malformed")
 		return
 	}
 	public, err := ParsePublicKey(activeKey.PublicKey)

@@ -143,8 +143,7 @@ func (tx Tx) applyForwardProgress(progress RecordForwardProgress) {
 		return
 	case progress.Seq > tx.State.LastEventSeq():
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the progress update is invalid. It names event %d for audit collector %s, but the audit log ends at "+
-				"event %d",
+			"event %d cannot have reached audit collector %s, because the audit log ends at event %d",
 			progress.Seq, progress.Collector, tx.State.LastEventSeq())
 		return
 	case progress.Stage < ForwardOK || progress.Stage > ForwardLost:

@@ -259,8 +259,12 @@ func (b *Backup) Decrypt(key io.Reader) (*Content, error) {
 	}
 	content := &Content{DataKeys: map[uint64][]byte{}, Files: map[string][]byte{}}
 	if content.State, err = witness.Unmarshal(files[stateName]); err != nil {
-		return nil, fmt.Errorf("the backup is damaged or was written by another Quorate version. "+
-			"Try again with the version that wrote it. If that also fails, use another backup. Error: %w", err)
+		cause := errors.Unwrap(err)
+		if cause == nil { // The error already names the fault, such as a version mismatch.
+			return nil, fmt.Errorf("cannot use this backup. Details: %w", err)
+		}
+		return nil, fmt.Errorf("the backup is damaged or was written by another Quorate version. Try again with the "+
+			"version that wrote it. If that also fails, use another backup. Details: %w", cause)
 	}
 	if got := content.State.Hash(); got != b.StateHash {
 		return nil, fmt.Errorf("the backup is damaged. "+

@@ -123,10 +123,11 @@ func (w *RemediationBuilder) adviseActualHost() bool {
 	}
 	w.AddIneligible(&MemberSpec{Name: c.Primary, Host: c.PrimaryHost},
 		"has the wrong host in the configuration. Its real host is "+actual)
-	w.AddStep("power off the real host of the failed primary:", "",
+	w.AddStep(fmt.Sprintf("the failed primary ran on host %s, but the configuration says host %s. Power off %s:",
+		actual, c.PrimaryHost, actual), "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.AddStep(fmt.Sprintf("the failover also waits for %s, because the configuration names it as the primary's host. "+
-		"Verify that no primary runs there, and only then run:", c.PrimaryHost), "",
+	w.AddStep(fmt.Sprintf("the failover also needs a confirmation for host %s. Verify that no primary runs there, "+
+		"and only then run:", c.PrimaryHost), "",
 		"witnessctl fence confirm-off "+c.PrimaryHost+" --reason 'verified that it runs no primary'")
 	return true
 }

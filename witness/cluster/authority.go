@@ -68,7 +68,7 @@ func evaluateRequesterVote(s *Registry, request *Request) (bool, string) {
 	for c := range s.MembersOnHost(checkedHost) {
 		if c.Spec.MemberOn(host) == nil {
 			return false, fmt.Sprintf("%[1]s is not allowed to request a power action on %[3]s. "+
-				"%[1]s is not a member of cluster %[2]s, which the action would affect",
+				"The action would affect cluster %[2]s, and %[1]s is not a member of that cluster",
 				host, c.Name, request.Host)
 		}
 		var ok bool

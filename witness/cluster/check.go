@@ -23,8 +23,9 @@ func (s *Registry) CheckDecision(decision *Decision) *entry.Error {
 		// decision rules changes.
 		if decision.ClusterVersion != c.Version || decision.Epoch != c.Epoch {
 			return entry.Errorf(entry.CodeConflict,
-				"a planned action for cluster %s was discarded. The state of the cluster changed in the meantime. "+
-					"No action is needed. The state went from version %d (epoch %d) to version %d (epoch %d)",
+				"a planned step was discarded, because cluster %s changed in the meantime. "+
+					"You do not need to do anything. "+
+					"The cluster went from version %d (epoch %d) to version %d (epoch %d)",
 				c.Name, decision.ClusterVersion, decision.Epoch, c.Version, c.Epoch)
 		}
 	}
@@ -188,8 +189,8 @@ func checkSwitchover(s *Registry, c *Cluster, decision *Decision, planned *Plann
 			return nil
 		}
 	}
-	return entry.Unsafef("the switchover was not started. It requires an open request, an unchanged running primary, " +
-		"and no other failover or switchover in progress")
+	return entry.Unsafef("the switchover was not started. Its request is no longer open, the primary has changed " +
+		"or is down, or another failover or switchover is in progress")
 }
 
 // isRequested reports whether an action matches the request of its decision. That request must be

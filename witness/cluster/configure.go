@@ -174,14 +174,14 @@ func (tx Tx) checkLeaderKeysProtectable(specs []ClusterSpec) *entry.Error {
 		if !hasLease || (lease.Dead && !awaitsFence) {
 			return entry.Refusedf("config.no-lease",
 				"cannot enable fencing for cluster %s. Its leader key has no valid lease, so the witnesses could not "+
-					"detect a failure of the primary. Try again when a running Patroni primary has rewritten the "+
-					"key. If no member runs as primary, delete the key", spec.Name)
+					"detect a failure of the primary. If a primary is running, wait until Patroni rewrites the key, "+
+					"and try again. If no member runs as primary, delete the key", spec.Name)
 		}
 		if h := tx.State.Host(host); h.Fenced && (h.IsBlocklisted() || !tx.isLeaseNewerThanFence(host, leader.Lease)) {
 			return entry.Refusedf("config.fenced-primary",
-				"cannot enable fencing for cluster %s yet. Its leader key names %s as the primary, but that member's "+
+				"cannot enable fencing for cluster %s yet. Member %s has the leader key, but its "+
 					"host %s was fenced earlier. A fenced host must not run the primary. Make sure that Patroni is "+
-					"stopped there, and try again when the leader key has expired",
+					"stopped on that host, and try again when the leader key has expired",
 				spec.Name, textutil.ToValidUTF8(leader.Value), host)
 		}
 		if other, shared := clusterByLease[leader.Lease]; shared {

@@ -80,10 +80,11 @@ func (s *Registry) Evidence(c *Cluster) []EvidenceStatus {
 			if e.Kind == host.EvidenceSelfFenced {
 				safeguard = "a hardware watchdog"
 			}
-			fix := fmt.Sprintf("to rely on %s, make sure that it is set up. "+
+			fix := fmt.Sprintf("to fail over without a power-off, first set up %s. "+
 				"Then add `%s` to `accepted_evidence` in the configuration of cluster %s", safeguard, e.Kind, c.Name)
 			if e.Enabled {
-				fix = fmt.Sprintf("%s is already on, but cluster %s does not accept it in place of fencing. "+
+				fix = fmt.Sprintf("%s is already on and can prevent split-brain, but cluster %s is not configured to "+
+					"rely on it. "+
 					"To make future failovers automatic, add `%s` to the cluster's `accepted_evidence`",
 					safeguard, c.Name, e.Kind)
 			}
@@ -247,13 +248,11 @@ func checkRelease(s *Registry, c *Cluster, planned *PlannedAction) *entry.Error 
 	e, holds := s.EvidenceOf(c, planned.Evidence)
 	switch {
 	case !holds:
-		return entry.Unsafef("the failover cannot continue without fencing. The safeguard %q does not currently "+
-			"guarantee that "+
-			"the primary of %s has stopped accepting writes", planned.Evidence, c.Name)
+		return entry.Unsafef("the failover cannot continue without fencing. The primary of %[2]s may still accept "+
+			"writes, because the safeguard %[1]q is not in effect", planned.Evidence, c.Name)
 	case s.Now < e.ReadyAt:
 		return entry.Unsafef("the failover has to wait another %s for the old primary of %s to stop accepting "+
-			"writes. The failover relies on the safeguard %q instead of a power-off, and assumes that the writes "+
-			"have stopped when this wait is over",
+			"writes. It relies on the safeguard %q instead of a power-off",
 			e.ReadyAt.Sub(s.Now), c.Name, planned.Evidence)
 	}
 	return nil
@@ -271,9 +270,9 @@ func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 			"disabled", c.Name)
 	}
 	if !hasTwoFailureSignals(s, c) {
-		return entry.Unsafef("the primary keeps its lease for now, because %s may still be up. Fast failover needs "+
-			"two signs of failure, and at least one is missing. Two witnesses must be unable to reach the host, and "+
-			"the primary must have disconnected or missed a lease renewal", c.PrimaryHost)
+		return entry.Unsafef("the primary keeps its lease for now, because %s may still be up. "+
+			"Fast failover starts only when two witnesses cannot reach the host and the primary has also "+
+			"disconnected or missed a lease renewal", c.PrimaryHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.EvidenceSyncReplication); !holds {
 		return entry.Unsafef("fast failover without fencing is not possible, because %s has no synchronous standby",

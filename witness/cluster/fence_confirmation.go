@@ -259,8 +259,9 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, steps []api.Reme
 	// checkFenceSpread fails if too many hosts of the cluster would have been powered off within
 	// the fence window.
 	if ok, _ := checkFenceSpread(s, c, s.Now, next.Host); !ok {
-		step.Text = "other hosts of this cluster were powered off recently. First wait for `fence_window` (10 " +
-			"minutes by default) to pass. Then power-cycle " + next.Host + " to test its fence device:"
+		step.Text = "a safety limit blocks the test, because other hosts of this cluster were powered off recently. " +
+			"First wait for `fence_window` (10 minutes by default) to pass. Then power-cycle " + next.Host + " to " +
+			"test its fence device:"
 	}
 	return hosts, []api.Remedy{step}
 }

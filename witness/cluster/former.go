@@ -294,7 +294,8 @@ func (s *Registry) checkSuccessionPreserved(c *Cluster, next *ClusterSpec) *entr
 	if next == nil || !s.protectsLeaderKey(next) || hostOf(next, former.Member) != former.Host {
 		return entry.Refusedf("config.failover-in-progress",
 			"cannot apply this change while cluster %s is failing over. "+
-				"Until a replica is promoted, do not disable fencing, and do not remove or move member %s",
+				"The change would disable fencing, remove the cluster, or remove or move its former primary %s. "+
+				"Wait until a replica is promoted",
 			c.Name, former.Member)
 	}
 	return nil

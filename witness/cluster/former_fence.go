@@ -149,8 +149,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	case former.MayWrite(v.Now):
 		return item, subject + " is being fenced. It may still accept writes and has not stepped down"
 	case c.MemberNamed(former.Member) != nil:
-		return nil, subject + " has not stepped down yet. It is connected to the witnesses again. While it stays " +
-			"connected, they will fence it only if they find it still accepting writes"
+		return nil, subject + " has not stepped down yet. It has reconnected to the witnesses. " +
+			"While connected, it is fenced only if it is found to accept writes"
 	case former.WatchdogArmed:
 		return nil, subject + " has a watchdog that should stop it. The witnesses will fence the member only if they " +
 			"find it still accepting writes"
@@ -162,8 +162,8 @@ func (v View) planFormerPrimaryFence(c *Cluster, former *FormerPrimary) (*Planne
 	// a primary at any time.
 	case former.Attempts == 0, isVM && former.ReturnedAt == 0:
 		item.DeferIf = DeferIfHostAnswers
-		return item, subject + " is not confirmed off. Its host will be fenced if it is still unreachable. If " +
-			"the host is reachable, the member first gets time to rejoin as a replica"
+		return item, subject + " is not confirmed off. The witnesses will fence the host if it is still unreachable. " +
+			"Otherwise, the member first gets time to rejoin as a replica"
 	case former.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
 		return item, subject + " is not confirmed off. The witnesses are waiting for its fence device to respond"

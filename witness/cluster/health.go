@@ -33,7 +33,7 @@ func (v View) Health(cluster string) health.Health {
 	if v.NoQuorumFor > 0 {
 		return health.New(cluster, health.CauseWitnessIsolated, "query another witness",
 			"the status may be outdated, because %s has had no quorum for %s. The last known status was `%s`. "+
-				"Details: %s",
+				"At that time: %s",
 			v.Self(), textutil.FormatAge(v.NoQuorumFor), h.Status, h.Reason)
 	}
 	// Fill in the outcome of a host, BMC and site failure if the kind has not assessed them.
@@ -94,7 +94,7 @@ func (v View) PowerOffHealth(c *Cluster) health.Health {
 	case !rightHost:
 		return unavailable(health.CauseWrongHost, "in the configuration, set the primary's `host` to the host on "+
 			"which it runs. Check the other members too",
-			"The configured host seems to be wrong: %s", wrongHost.Text)
+			"The primary's `host` setting seems to be wrong: %s", wrongHost.Text)
 	case !hasDevice:
 		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrDefault(name, c.Primary),
 			"The primary's host %s", noDevice.Text)
@@ -171,8 +171,8 @@ func (w *RemediationBuilder) AddConfirmOffStep(name string) {
 		return
 	}
 	if w.State.IgnoresWatchdog(w.Cluster, name) {
-		w.AddStep(DescribeIgnoredWatchdog(name)+". To make future failovers automatic, choose one of the options "+
-			"in docs/guides/virtual-machines.md", "", "")
+		w.AddStep("to make future failovers automatic, choose one of the options in "+
+			"docs/guides/virtual-machines.md. A watchdog alone is not enough, because host "+name+" is a VM", "", "")
 		return
 	}
 	evidence := "a watchdog"
@@ -247,7 +247,7 @@ func (c *Cluster) hasFailedOverFrom(member string) bool {
 
 // DescribeRejoinLoss returns the warning for an operator who is about to start a former primary.
 func DescribeRejoinLoss(member string) string {
-	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. If you " +
-		"need those writes, read docs/troubleshooting/symptoms.md before you power the host on. You must copy the " +
-		"data before the database starts, and that page explains how"
+	return "The former primary " + member + " can lose its unreplicated writes when it rejoins as a replica. " +
+		"If you need those writes, you must copy the data before the database starts. " +
+		"Read docs/troubleshooting/symptoms.md before you power the host on"
 }

@@ -38,8 +38,8 @@ func (s *Registry) limitGuestWatchdog(c *Cluster, e *EvidenceStatus) {
 	switch {
 	case i < 0:
 	case s.IgnoresWatchdog(c, hosts[i]):
-		fix := fmt.Sprintf("to rely on a watchdog in the VM, first configure the watchdog. Then set `guest_watchdog: "+
-			"%s` for the cluster %s. "+
+		fix := fmt.Sprintf("to fail over without a power-off, configure a watchdog in the VM. "+
+			"Then set `guest_watchdog: %s` for cluster %s. "+
 			"This risks split-brain if the VM is paused and later resumed", GuestWatchdogAssume, c.Name)
 		*e = EvidenceStatus{
 			Kind:      e.Kind,

@@ -173,8 +173,8 @@ func (tx Tx) checkKeyChanges(change *keyChange) *entry.Error {
 			return &entry.Error{
 				Code: entry.CodeLeaderKeyProtected, Rule: "leader-key.read-only",
 				Msg: fmt.Sprintf("the etcd keys of cluster %s are read-only. "+
-					"That cluster uses the lease API (/v1/leases/%[1]s). "+
-					"An etcd client such as Patroni must use another cluster name", name),
+					"That name belongs to a cluster that uses the lease API (/v1/leases/%[1]s). "+
+					"Give your etcd client another cluster name (`scope` in Patroni)", name),
 			}
 		}
 		err := tx.State.checkSender(c, change.txn, rest, &change.events[i])
@@ -337,8 +337,7 @@ func (tx Tx) ChargeDNSChange(name string, changesPrimary bool) *entry.Error {
 	if limitName, ok := tx.TakeToken(limit, "cluster "+name); !ok {
 		return &entry.Error{
 			Code: entry.CodeLeaderKeyProtected, Rule: "budget.answers",
-			Msg: fmt.Sprintf("the write was refused by a rate limit. There were too many %s. "+
-				"The limit is one per second. "+
+			Msg: fmt.Sprintf("there were too many %s. The rate limit is one per second. "+
 				"Find out which etcd client is making these changes",
 				limitName),
 		}

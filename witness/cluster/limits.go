@@ -83,9 +83,8 @@ func checkFenceSpread(s *Registry, c *Cluster, now entry.Time, host string) (boo
 		Rule:    "fence.blast-radius",
 		Verdict: health.VerdictOf(ok),
 		Inputs:  fmt.Sprintf("hosts=%d members=%d window=%s", hostsPoweredOff, memberCount, window),
-		Text: fmt.Sprintf("fencing %s would mean that %d of the %d hosts of %s were %s within %s. "+
-			"The limit is %d hosts",
-			host, hostsPoweredOff, memberCount, c.Name, s.DescribeFencing(host), window, max(memberCount/2, 2)),
+		Text: fmt.Sprintf("%d of the %d hosts of %s, including %s, would be %s within %s. The limit is %d hosts",
+			hostsPoweredOff, memberCount, c.Name, host, s.DescribeFencing(host), window, max(memberCount/2, 2)),
 	}
 }
 

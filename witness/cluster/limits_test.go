@@ -127,7 +127,7 @@ func TestCommandFloodDoesNotEvictHistory(t *testing.T) {
 		}
 		state := sc.State()
 		historyKept := state.LastEventSeq() <= 350 && state.Request(asked) != nil
-		limitReportedOnce := strings.Count(all, "now record only one of these events per minute") == 1
+		limitReportedOnce := strings.Count(all, "now record only one such event per minute") == 1
 		failoverRecorded := strings.Contains(all, "pg2 became the primary of pg")
 		if !historyKept || !limitReportedOnce || !failoverRecorded {
 			t.Errorf("%s: %d events, request %v, and last\n%s",

@@ -120,10 +120,10 @@ func (l clusterLosses) addRenameLosses(specs []ClusterSpec) {
 			l.Name = c.Name
 			l.CurrentState = u.Leader + " is primary, and the cluster is not in Quorate's configuration yet"
 			l.Add(host.LossVote,
-				"Patroni will lose access to its etcd keys and stop the primary within seconds. The change adds the "+
-					"running Patroni cluster %[1]s under the name %[2]s, but Patroni's credential has only the role "+
-					"cluster:%[1]s. Grant the role cluster:%[2]s first, or use %[1]s as the cluster's name, which "+
-					"matches Patroni's `scope`", u.Scope, c.Name)
+				"Patroni will lose access to its etcd keys and stop the primary within seconds. The cluster's new "+
+					"name, %[2]s, differs from Patroni's `scope`, %[1]s. Patroni would therefore need the role "+
+					"cluster:%[2]s, but its credential has only the role cluster:%[1]s. Grant the role cluster:%[2]s "+
+					"first, or name the cluster %[1]s", u.Scope, c.Name)
 		}
 	}
 }

@@ -216,7 +216,7 @@ func (f *Failure) placementSteps(c *Cluster) []api.Remedy {
 	case len(f.Hosts) == 1:
 		return []api.Remedy{
 			{
-				Text: "use `algorithm: ffsplit` in corosync.conf. " +
+				Text: "to make failover automatic, use `algorithm: ffsplit` in corosync.conf. " +
 					"A failed node then loses the quorum device's vote automatically",
 			},
 		}
@@ -293,9 +293,8 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Outcome = health.OutcomeUnknown
 		assessment.Cause = health.CauseReplicaAPIUnreachable
 		assessment.Reason = "a failover might not complete. " +
-			"With quorum-based synchronous replication, " +
-			"the witnesses must query Patroni's REST API on the standbys before a failover. " +
-			"No witness has reached that API on " + strings.Join(unreached, ", ")
+			"No witness has reached Patroni's REST API on " + strings.Join(unreached, " or ") + ". " +
+			"With quorum commit, the witnesses must query that API on the standbys before a failover"
 		assessment.NextSteps = []api.Remedy{
 			{
 				Text: "on every member, allow the witnesses to call GET /patroni without a client certificate. " +
@@ -310,7 +309,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 			"The witnesses have no fence device for this host, and cannot see Pacemaker's own fence devices",
 			failure.Host)
 		assessment.NextSteps = append(EvidenceNextSteps(evidence), api.Remedy{
-			Text: "configure a fence device for " + failure.Host,
+			Text: "to let the witnesses power off " + failure.Host + ", configure a fence device for it",
 		})
 		return assessment
 	case !canPowerOff:
@@ -351,7 +350,7 @@ func (v View) assessEvidence(c *Cluster, failure *Failure, evidence []EvidenceSt
 		assessment.Reason = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic, because "+
 			"it can rely on a watchdog or synchronous replication instead",
 			failure.Host)
-		assessment.NextSteps = []api.Remedy{{Command: "witnessctl fence test " + failure.Host}}
+		assessment.NextSteps = []api.Remedy{testFenceDevicesStep(failure.Host)}
 	}
 	return assessment
 }
@@ -395,6 +394,11 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 	})
 }
 
+// testFenceDevicesStep returns the step that shows why a host cannot be fenced.
+func testFenceDevicesStep(name string) api.Remedy {
+	return api.Remedy{Text: "check the fence devices of " + name + ":", Command: "witnessctl fence test " + name}
+}
+
 // fencingSteps lists what would make a failover automatic when the fence devices are lost.
 func (f *Failure) fencingSteps(c *Cluster, evidence []EvidenceStatus) []api.Remedy {
 	fix := EvidenceNextSteps(evidence)
@@ -403,7 +407,7 @@ func (f *Failure) fencingSteps(c *Cluster, evidence []EvidenceStatus) []api.Reme
 	}
 	switch f.Scenario {
 	case ScenarioHost:
-		return []api.Remedy{{Command: "witnessctl fence test " + f.Host}}
+		return []api.Remedy{testFenceDevicesStep(f.Host)}
 	case ScenarioHostAndBMC:
 		if f.IsVM {
 			return append(fix, api.Remedy{
@@ -412,7 +416,8 @@ func (f *Failure) fencingSteps(c *Cluster, evidence []EvidenceStatus) []api.Reme
 			})
 		}
 		return append(fix,
-			api.Remedy{Text: "add a PDU as a second fencing level. It covers a failed BMC, but not a site failure"})
+			api.Remedy{Text: "to fence a host whose BMC has failed, add a PDU as a second fencing level. " +
+				"A PDU does not help in a site failure"})
 	}
 	return fix
 }

@@ -135,15 +135,14 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 	if !h.AwaitsPowerOn() {
 		return &powerOnBlocker{
 			rule: rulePowerOnPolicy,
-			reason: "no power-on is scheduled. " +
-				"Automatic power-on may not have been allowed when the host was fenced, " +
-				"or an operator's action (such as restoring a backup) may have canceled it. " +
-				"To power the host on, use `witnessctl fence on`",
+			reason: "no power-on is scheduled. The host may not have qualified for one when it was fenced. An " +
+				"operator's action, such as restoring a backup, can also cancel a power-on. To power the host on, " +
+				"use `witnessctl fence on`",
 		}
 	}
 	for c := range s.MembersOnHost(name) {
 		if !hasPromotedPrimary(c, name) {
-			reason := "a new primary of " + c.Name + " must first complete its promotion"
+			reason := "cluster " + c.Name + " has not finished promoting a new primary"
 			return &powerOnBlocker{rule: rulePowerOnSuccessor, reason: reason, temporary: true}
 		}
 	}

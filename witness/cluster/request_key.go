@@ -79,9 +79,9 @@ func (tx Tx) reserveIdempotencyKey(principal string) *entry.Error {
 	if i < 0 {
 		return &entry.Error{
 			Code: entry.CodeExhausted, Rule: api.RuleRequestKeys,
-			Msg: fmt.Sprintf("the request was refused. You reached the limit of %d Idempotency-Key values in "+
-				"24 hours. Try again later, or send the value in the `key` field of the request body, which has no "+
-				"such limit. All clients share the values of `key`, so choose a unique one", MaxIdempotencyKeys),
+			Msg: fmt.Sprintf("the request was refused. You reached the limit of %d Idempotency-Key values in 24 "+
+				"hours. Try again later, or replace the header with the `key` field in the request body. That field "+
+				"has no limit, but its value must be unique across all clients", MaxIdempotencyKeys),
 		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)

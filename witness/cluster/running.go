@@ -270,8 +270,8 @@ func (w *RemediationBuilder) adviseRunning() bool {
 		return w.AddStepsIfHostOff(&MemberSpec{Name: f.Member, Host: f.Host})
 	}
 	w.AddIneligible(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
-	w.AddStep(fmt.Sprintf("stop the service on host %[1]s, then let its member %[2]s rejoin as a replica. "+
-		"Rejoining shows that %[2]s is no longer a primary, so a failover can continue",
+	w.AddStep(fmt.Sprintf("stop the service on host %[1]s, then let member %[2]s rejoin as a replica. The witnesses "+
+		"then know that it is no longer a primary, so a failover can continue",
 		f.Host, f.Member), "", "")
 	if len(w.State.ReadyWitnesses(f.Host)) > 0 {
 		w.AddStep("or power the host off with a fence device that works:", "",

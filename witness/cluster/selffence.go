@@ -23,12 +23,11 @@ func checkSelfFenced(s *Registry, c *Cluster, decision *Decision, planned *Plann
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok {
-		return entry.Unsafef("member %q was not marked as fenced by its watchdog. "+
-			"The `kind` of cluster %s does not support that. "+
-			"If this repeats, report it as a bug", planned.Member, c.Name)
+		return entry.Unsafef("the watchdog reset of member %q was not accepted as fencing. Cluster %s is of a kind "+
+			"that does not support this. If this repeats, report it as a bug", planned.Member, c.Name)
 	}
 	if c.Spec.Member(planned.Member) == nil {
-		return entry.Unsafef("%q was not marked as fenced by its watchdog, because it is not a member of "+
+		return entry.Unsafef("the watchdog reset of %q was not accepted as fencing. That node is not a member of "+
 			"cluster %s. If this repeats, report it as a bug",
 			planned.Member, c.Name)
 	}

@@ -29,7 +29,8 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 	}
 	if slices.Contains(spec.AcceptedEvidence, host.EvidenceStorage) && spec.DataOnCeph == "" {
 		v.Add(path+".accepted_evidence", "cluster %q lists `storage` in `accepted_evidence`, but has no "+
-			"`data_on_ceph`. If all its data is on Ceph, set `data_on_ceph` to the `fsid` of that Ceph cluster",
+			"`data_on_ceph`. If the members keep all their data on Ceph, set `data_on_ceph` to Ceph's `fsid`. "+
+			"Otherwise remove `storage`",
 			spec.Name)
 	}
 	for i, m := range spec.Members {
@@ -41,15 +42,13 @@ func validateStorage(v *host.Validator, path string, spec *ClusterSpec, kind Kin
 				"which requires a Patroni or lease cluster with `fencing: required`. "+
 				"Remove the device from host %q", d.Name, spec.Name, m.Host)
 		case !d.IsForCeph(spec.DataOnCeph):
-			v.Add(at, "the fence device %q might fail to stop the writes of cluster %q. "+
-				"The device only blocks access to "+
-				"Ceph, and leaves host %q running. If the members keep all their data in the Ceph cluster that the "+
-				"device controls, copy the device's `fsid` setting to `data_on_ceph`. "+
-				"Otherwise remove the device from the host", d.Name, spec.Name, m.Host)
+			v.Add(at, "`data_on_ceph` of cluster %[2]q is missing or differs from the `fsid` of fence device %[1]q. "+
+				"The device only blocks access to that Ceph cluster, so host %[3]q could still write elsewhere. If "+
+				"the members keep all their data there, set `data_on_ceph` to the device's `fsid`. Otherwise remove "+
+				"the device from the host", d.Name, spec.Name, m.Host)
 		case !spec.AcceptsEvidence(host.EvidenceStorage):
-			v.Add(at, "cluster %q is not configured to rely on the fence device %q. "+
-				"The device blocks access to Ceph instead of powering the host off. "+
-				"Add `storage` to `accepted_evidence`, or remove the device from host %q", spec.Name, d.Name, m.Host)
+			v.Add(at, "cluster %q does not accept storage fencing, which is all that fence device %q can do. Add "+
+				"`storage` to `accepted_evidence`, or remove the device from host %q", spec.Name, d.Name, m.Host)
 		}
 	}
 }

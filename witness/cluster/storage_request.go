@@ -25,8 +25,8 @@ func (q *RequestEvaluator) requireSuitableDevice() bool {
 	text := "the witnesses cannot switch the power of " + name + ". Its only fence device uses the Ceph blocklist. "
 	switch {
 	case q.Request.AllowStorage:
-		text = name + " cannot be added to the Ceph blocklist yet. The lease of the primary on that host must " +
-			"run out first. To replace a running primary, use `witnessctl switchover`"
+		text = name + " cannot be added to the Ceph blocklist yet. That host has a primary whose lease has not run " +
+			"out. To replace a running primary, use `witnessctl switchover`"
 	case q.Request.Kind == RequestFenceOn:
 		text += "To restore its access to Ceph, run `witnessctl fence unblock " + name + "`"
 	default:
@@ -71,10 +71,9 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 	ok := c == nil || s.Host(name).IsOff()
 	text := "no former primary is known to run on " + name
 	if !ok {
-		text = fmt.Sprintf("unblocking %s could corrupt the data of cluster %s. The former primary has not reported "+
-			"that it has stopped, and its old connections to Ceph could write again. Reboot the host, "+
-			"and wait until the member reports to the witnesses. If you have verified that the service has stopped, "+
-			"add `--override %s`",
+		text = fmt.Sprintf("the former primary on host %s has not reported that it has stopped. If you unblock the "+
+			"host now, its old Ceph connections could corrupt the data of cluster %s. Reboot the host, and wait for "+
+			"that report. If you have verified that the former primary has stopped, add `--override %s`",
 			name, c.Name, RuleUnblockStopped)
 	}
 	return ok, health.Finding{Rule: RuleUnblockStopped, Verdict: health.VerdictOf(ok), Text: text}
@@ -85,9 +84,8 @@ func checkFormerPrimariesStopped(s *Registry, name string) (bool, health.Finding
 // Invariant: only a request lifts a storage fence. A former primary could otherwise write again.
 func checkUnblock(s *Registry, decision *Decision, planned *PlannedAction) *entry.Error {
 	if decision.Request == 0 || !isRequested(s, decision, planned) || planned.RevokeLease {
-		return entry.Unsafef("%s was not removed from the Ceph blocklist. "+
-			"The Raft leader attempted a change that was not requested. "+
-			"Report this internal error as a bug", planned.Host)
+		return entry.Unsafef("%s was not removed from the Ceph blocklist. The Raft leader tried to unblock the host "+
+			"without a matching request. Report this internal error as a bug", planned.Host)
 	}
 	if s.clusterAwaitingFence(planned.Host) != nil {
 		return entry.Unsafef("cannot remove %s from the Ceph blocklist yet. "+
@@ -122,8 +120,8 @@ func (tx Tx) liftStorageFence(name string) {
 func BlocklistSteps(h *host.HostState) (steps []api.Remedy) {
 	if h.HasLostStorageFence() {
 		steps = append(steps, api.Remedy{
-			Text: "first, if the service on " + h.Name + " may still be running, fence the host again now. " +
-				"This command powers the host off or puts it back on the Ceph blocklist:",
+			Text: "first, if the service on " + h.Name + " may still be running, fence the host again now (by " +
+				"power-off or by the Ceph blocklist):",
 			Command: "witnessctl fence off " + h.Name + " --allow-storage --reason 'its blocklist entry is missing'",
 		})
 	}

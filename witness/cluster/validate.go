@@ -212,9 +212,9 @@ func ValidateAcceptedEvidence(v *host.Validator, path string, spec *ClusterSpec,
 			spec.Name, host.EvidenceSelfFenced)
 	case !byPowerOff:
 		v.Add(path+".accepted_evidence",
-			"with this `accepted_evidence`, every failover of cluster %q needs an operator's confirmation. "+
-				"To fail over automatically after a fence device powers the primary off, "+
-				"add `%s` (the host is reported off) or `%s` (its power outlets are off)",
+			"cluster %q does not accept a power-off as fencing. Every failover therefore needs an operator's "+
+				"confirmation. To fail over automatically, add `%s` (the host is reported off) or `%s` (its power "+
+				"outlets are off) to `accepted_evidence`",
 			spec.Name, host.EvidenceObservedOff, host.EvidenceFeedsOff)
 	}
 }
@@ -225,10 +225,9 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	if spec.OnUnconfirmedFencing == "release-after" {
 		v.Add(path+".on_unconfirmed_fencing",
 			"`on_unconfirmed_fencing: release-after` is not supported. Waiting for a fixed time does not prove that "+
-				"the old primary has stopped. To rely "+
-				"on a watchdog or synchronous replication, remove `on_unconfirmed_fencing`. To fail over without "+
-				"confirmation and accept the risk of split-brain, set `on_unconfirmed_fencing` to "+
-				"`%s`", UnconfirmedLeaseExpiry)
+				"the old primary has stopped. Remove the setting, so that a failover waits for fencing, a watchdog "+
+				"or synchronous replication. If you accept the risk of split-brain, set it to `%s` "+
+				"instead", UnconfirmedLeaseExpiry)
 		return
 	}
 	v.OneOf(path+".on_unconfirmed_fencing", spec.OnUnconfirmedFencing, "", UnconfirmedBlock, UnconfirmedLeaseExpiry)
@@ -241,8 +240,9 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	usesTime := spec.AllowsAssumption() || spec.AcceptsEvidence(host.EvidenceSelfFenced)
 	switch {
 	case spec.Fencing == FencingNone && (spec.AllowsAssumption() || delay != 0):
-		v.Add(path+".fencing", "cluster %q has `fencing: none`, so it fails over as soon as its lease expires. "+
-			"Remove `on_unconfirmed_fencing`, `self_fencing` and `self_fencing_margin`, which have no effect",
+		v.Add(path+".fencing", "cluster %q has `fencing: none`, but also has fencing settings, which have no effect. "+
+			"Remove `on_unconfirmed_fencing`, `self_fencing` and `self_fencing_margin`. Without fencing, the cluster "+
+			"fails over as soon as its lease expires",
 			spec.Name)
 	case delay != 0 && !usesTime:
 		v.Add(path+".self_fencing_margin",
@@ -252,9 +252,9 @@ func ValidateTimedEvidence(v *host.Validator, path string, spec *ClusterSpec) {
 	case spec.OnUnconfirmedFencing == UnconfirmedLeaseExpiry:
 		if on, timeout := longestWatchdog(v.Config, spec); delay < timeout {
 			v.Add(path+".self_fencing_margin",
-				"cluster %q could promote a replica before the old primary is reset. "+
-					"The failover would wait only %s after the lease expires, "+
-					"but the watchdog of %s needs %s to reset the host. Set `self_fencing_margin` to at least %[4]s",
+				"`self_fencing_margin` of cluster %q is too short (%s). The watchdog of host %s needs %s to reset "+
+					"the host, so a replica could be promoted while the old primary still runs. Set "+
+					"`self_fencing_margin` to at least %[4]s",
 				spec.Name, delay, on, timeout)
 		}
 	}

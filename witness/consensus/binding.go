@@ -141,9 +141,9 @@ func ConfirmMove(o Options, by string, force bool) error {
 		return err
 	}
 	if _, needed := record.needsConfirmation(current); !needed && !force {
-		return errors.New("nothing was changed, because this witness has not detected a move. " +
-			"If two copies exist and you want to keep the one on this machine, repeat the command here with --force " +
-			"and restart this witness. The copy on the other machine then loses its vote")
+		return errors.New("nothing was changed, because this witness has not detected a move to another machine. If " +
+			"the witness exists on two machines, only one copy may vote. To keep this copy, repeat the command with " +
+			"--force and restart the witness. The other copy then loses its vote")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }
@@ -289,9 +289,8 @@ func (b *peerTable) recordBinding(name, disk string, claimed binding) (raised bo
 	}
 	previous := peer.Seen.Binding
 	if previous.supersedes(claimed) {
-		return false, fmt.Errorf("witness %q was moved to a new machine, but its old machine is still running. "+
-			"An operator confirmed the move with `witnessd confirm-move`, so the old machine can no longer vote. "+
-			"Shut the old machine down",
+		return false, fmt.Errorf("witness %q was moved to a new machine, but its old machine is still running. The "+
+			"old machine lost its vote when an operator ran `witnessd confirm-move`. Shut the old machine down",
 			name)
 	}
 	peer.Seen.Binding = claimed

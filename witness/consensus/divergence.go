@@ -308,8 +308,8 @@ func (n *Node) watchDivergence(ctx context.Context, raftNode *raft.Raft) {
 			n.resume()
 		case time.Since(confirmedAt) >= grace && n.InService():
 			n.suspend(health.ImpairedDisputed, fmt.Sprintf(
-				"has stopped serving, because its data differs from the data of %s. "+
-					"Neither version of the data has been confirmed by a majority of the witnesses", names))
+				"has stopped serving, because its data differs from the data of %s. No majority of the witnesses has "+
+					"confirmed either version", names))
 			n.handOver(raftNode) // Another witness may have the majority that this one cannot see.
 		}
 	}
@@ -323,9 +323,8 @@ func (n *Node) haltDiverged(reason string) {
 	n.guard.record.DivergenceReason = reason
 	if err := n.guard.record.save(); err != nil {
 		n.opts.Log.Error("this witness has stopped serving, because its data differs from that of the other "+
-			"witnesses. It could not save this status to disk. "+
-			"Do not restart this witness, because it might then serve the wrong data. Remove it with "+
-			"`witnessctl witness remove`",
+			"witnesses. Do not restart it. It could not record the mismatch on disk, so it might serve the wrong "+
+			"data after a restart. Remove it with `witnessctl witness remove`",
 			"err", err)
 	}
 }
@@ -344,8 +343,8 @@ func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddre
 ) error {
 	if h.node.disputed.Load() {
 		return errors.New(
-			"this witness sends no snapshots while the witnesses disagree about their data. " +
-				"Sending resumes automatically when a majority confirms that the data of this witness is correct",
+			"the snapshot was not sent, because the witnesses disagree about their data. This witness sends " +
+				"snapshots again after a majority has confirmed its data",
 		)
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)

@@ -67,7 +67,8 @@ func (n *Node) featureNotEnabledError(need, current int) error {
 	}
 	advice := "All witnesses support the feature, and it is about to be enabled. Try again in a few seconds"
 	if len(behind) > 0 {
-		advice = "Upgrade these witnesses, or check that they are reachable: " + strings.Join(behind, ", ")
+		advice = "These witnesses are outdated or unreachable: " + strings.Join(behind, ", ") +
+			". Upgrade or reconnect them"
 	}
 	return &entry.Error{
 		Code: entry.CodeRefused,

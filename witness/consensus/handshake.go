@@ -84,13 +84,13 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	}
 	// Raft's msgpack decoder trusts its input, so no data may reach it before these checks pass.
 	if head[0] != kindRaft && head[0] != kindRPC {
-		return 0, g, fmt.Errorf("a client used the wrong protocol on the peer port, which is only for witnesses. " +
-			"Check which port the client uses")
+		return 0, g, fmt.Errorf("the other end of the connection does not speak the witness peer protocol. Check " +
+			"that only witnesses use the peer address and port")
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHandshake {
-		return 0, g, fmt.Errorf("an incoming handshake message has %d bytes, but the limit is %d. The sender is "+
-			"probably not a witness. Check that only witnesses use the peer address and port",
+		return 0, g, fmt.Errorf("the other end of the connection is probably not a witness. Its handshake message "+
+			"has %d bytes, but the limit is %d. Check that only witnesses use the peer address and port",
 			size, maxHandshake)
 	}
 	raw := make([]byte, size)
@@ -114,8 +114,8 @@ func (own handshake) checkCompatible(remote handshake) error {
 		return fmt.Errorf("witness %q uses peer protocol version %d, but witness %q uses version %d. "+
 			"Run the same Quorate version on both witnesses", remote.From, remote.Version, own.From, protocolVersion)
 	case remote.Cluster != own.Cluster:
-		return fmt.Errorf("witness %q belongs to witness cluster %q. However, witness %q belongs to %q. "+
-			"Correct the peer addresses", remote.From, remote.Cluster, own.From, own.Cluster)
+		return fmt.Errorf("witness %q belongs to witness cluster %q, but witness %q belongs to %q. Correct the peer "+
+			"addresses", remote.From, remote.Cluster, own.From, own.Cluster)
 		// A joining witness has no cluster ID yet, and learns it from the log.
 	case remote.ClusterID != 0 && own.ClusterID != 0 && remote.ClusterID != own.ClusterID:
 		return fmt.Errorf("witnesses %q and %q belong to different witness clusters. "+

@@ -84,9 +84,8 @@ func claimDataDir(o *Options) (identity, error) {
 			"Correct the data directory or the witness name in the configuration", o.DataDir, id.Node, o.Name)
 	}
 	if id.Cluster != o.Cluster {
-		return identity{}, fmt.Errorf("data directory %s belongs to witness cluster %q. "+
-			"However, the configuration names the witness cluster %q. "+
-			"Correct the cluster name or use an empty directory", o.DataDir, id.Cluster, o.Cluster)
+		return identity{}, fmt.Errorf("data directory %s belongs to witness cluster %q, not to %q. Correct the "+
+			"cluster name in the configuration, or use an empty directory", o.DataDir, id.Cluster, o.Cluster)
 	}
 	// An identity without its log is the worst case. Peers would see the known disk ID, and trust a
 	// witness that has forgotten its votes.

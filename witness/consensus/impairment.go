@@ -199,8 +199,8 @@ func diagnoseConnectionError(impairment *health.Impairment, peer *peerInfo, addr
 		impairment.Cause, impairment.Reason = health.ImpairedWiped, "is rejected by the other witnesses, "+
 			"because it restarted without its Raft log"
 	case errors.As(peer.err, &refused):
-		impairment.Cause, impairment.Reason = health.ImpairedRefused, "rejects connections from the other witnesses: "+
-			textutil.TruncateDetail(string(refused))
+		impairment.Cause, impairment.Reason = health.ImpairedRefused, "rejects connections from the other witnesses. "+
+			"Cause: "+textutil.TruncateDetail(string(refused))
 	case reason == "expired certificate":
 		impairment.Cause, impairment.Reason = health.ImpairedCertificate, "is not trusted, because its certificate "+
 			"has expired or the clocks of the witnesses differ"

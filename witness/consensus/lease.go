@@ -40,8 +40,8 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 		if pause := detector.detectPause(now); pause > 0 {
 			n.metrics.pauses.Inc()
 			n.opts.Log.Warn(
-				"all leases were reset to their full TTL, because this witness may have missed renewals. "+
-					"The witness process was paused, for example by an overloaded or suspended machine",
+				"this witness process was paused, for example by an overloaded or suspended machine. It may have "+
+					"missed lease renewals, so all leases were reset to their full TTL",
 				"pause", pause,
 			)
 			lead.lessor.Resume(now, n.State())

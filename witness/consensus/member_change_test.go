@@ -251,7 +251,7 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 		for _, name := range abc {
 			for _, form := range []entry.Command{command, witness.AttributedCommand{Cmd: command}} {
 				_, err := l.leader().Propose(t.Context(), form)
-				must.Contain(t, fmt.Sprint(err), "Upgrade these witnesses")
+				must.Contain(t, fmt.Sprint(err), "These witnesses are outdated or unreachable")
 			}
 			l.crashAndRestart(0, name)
 			time.Sleep(10 * time.Second) // The witnesses exchange their versions.

@@ -81,9 +81,8 @@ func (p *transport) probeProcess(ctx context.Context, name, addr string) (proces
 		latest = p.lastSeenOf(name).Binding
 	}
 	if err == nil && (remote.Halted != nil || latest.supersedes(remote.Binding)) {
-		err = fmt.Errorf("%s responds at the new address, but cannot vote. "+
-			"It reports a problem or has been replaced. "+
-			"Check the log of witnessd on the machine with the new address", name)
+		err = fmt.Errorf("%s responds at the new address, but cannot vote. The witness there has halted, or another "+
+			"copy has replaced it. Check the log of witnessd on that machine", name)
 	}
 	return remote.ProcessID, err
 }

@@ -330,7 +330,8 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 		case <-p.changed:
 		case <-ctx.Done():
 			return asNoQuorum(ctx.Err(),
-				"this witness is behind the Raft leader, and did not catch up to Raft log entry %d in time. Try again",
+				"this witness did not catch up with the Raft leader in time. It still needs Raft log entry %d. Try "+
+					"again",
 				index)
 		}
 	}

@@ -270,10 +270,10 @@ func checkAllOthersLost(configuration raft.Configuration, self string, lost []st
 		}
 	}
 	if len(forgotten) > 0 {
-		return fmt.Errorf("cannot recover, because the list of lost witnesses does not include %s. "+
-			"Recovering while another witness still runs could cause split-brain. "+
-			"If the unlisted witnesses still work, skip the recovery and start this witness normally. "+
-			"Otherwise, make sure that they are stopped, and add them to the list (--i-have-lost)",
+		return fmt.Errorf("cannot recover, because the list of lost witnesses does not include %s. Recovering while "+
+			"another witness still runs could cause split-brain. If the witnesses that you left out still work, you "+
+			"need no recovery, so start this witness normally. Otherwise make sure that they are stopped, and add "+
+			"them to --i-have-lost",
 			strings.Join(forgotten, ", "))
 	}
 	return nil

@@ -32,8 +32,8 @@ func (n *Node) compareGenerationAtStart() error {
 	switch {
 	case n.opts.IgnoreVMGeneration && record.VMGeneration != "":
 		if pending && record.Rollback.GenerationOnly {
-			n.opts.Log.Warn("this witness is skipping the check for a restored VM snapshot. "+
-				"The witness's VM generation ID changed, but `hardware.ignore_vm_generation_id` is set",
+			n.opts.Log.Warn("the VM generation ID changed, which can mean that the VM was restored from a snapshot. "+
+				"This witness ignores the change, because `hardware.ignore_vm_generation_id` is set",
 				"reason", record.Rollback.Evidence)
 			record.Rollback = nil
 		}

@@ -112,8 +112,8 @@ func (n *Node) reportRollback(ctx context.Context) {
 			n.guard.mu.Unlock()
 			if err != nil {
 				n.opts.Log.Warn(
-					"the event log may list the rollback of this witness twice. "+
-						"The witness has reported the rollback, but cannot save that fact. Check the disk",
+					"this witness cannot record on disk that it has reported its rollback. The event log may "+
+						"therefore list the rollback twice. Check the disk",
 					"err", err,
 				)
 			}
@@ -141,7 +141,7 @@ func (r *rollback) formatEvent(name string) string {
 	if r.GenerationOnly {
 		was = "may have been"
 	}
-	evidence := "The witness was flagged because " + r.Evidence
+	evidence := "The rollback was suspected because " + r.Evidence
 	if r.Moved {
 		evidence = "The witness has also moved to another machine (" + r.Evidence + ")"
 	}
@@ -156,6 +156,6 @@ func (r *rollback) formatEvent(name string) string {
 			"If VM snapshots were restored, follow docs/guides/backup.md. " +
 			"Otherwise, give each VM a fixed generation ID to prevent false alarms"
 	}
-	return fmt.Sprintf("witness %[1]s %[2]s rolled back to old data that ends at Raft log entry "+
-		"%[3]d. It is voting again. %[4]s. %[5]s", name, was, r.FoundIndex, outcome, evidence)
+	return fmt.Sprintf("witness %[1]s %[2]s rolled back to Raft log entry %[3]d. %[5]s. It is voting again. "+
+		"%[4]s", name, was, r.FoundIndex, outcome, evidence)
 }

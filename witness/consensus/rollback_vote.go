@@ -8,9 +8,8 @@ import (
 )
 
 var errVoteBelowFloor = errors.New(
-	"this witness deliberately refused to vote for the candidate. This is not a disk error. " +
-		"The witness may have been restored from old data, so it votes only for a candidate with an up-to-date " +
-		"Raft log",
+	"this witness deliberately refused to vote for the candidate. This is not a disk error. The witness may have " +
+		"been restored from old data. It therefore votes only for a candidate with an up-to-date Raft log",
 )
 
 // voteGate keeps a rolled-back witness from voting for a candidate whose log is behind the log that

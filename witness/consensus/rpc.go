@@ -142,8 +142,8 @@ func runHandler(ctx context.Context, from, method string, req []byte, handler Ha
 	if handler == nil {
 		return statusError, encodeError(&entry.Error{
 			Code: entry.CodeInternal,
-			Msg: fmt.Sprintf("another witness made the internal call %q, which this witness does not support. "+
-				"Run the same Quorate version on all witnesses", method),
+			Msg: fmt.Sprintf("the witnesses run different Quorate versions. One of them does not support the "+
+				"internal call %q. Run the same Quorate version on all witnesses", method),
 		})
 	}
 	var resp []byte

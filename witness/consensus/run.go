@@ -52,8 +52,8 @@ func (n *Node) Run(ctx context.Context) error {
 	// These positions help to detect a later rollback. If they cannot be saved, detection is
 	// weaker, but no data is wrong.
 	if kerr := errors.Join(n.peers.flush(), n.guard.saveCommitIndex(n.stores.log.commitIndex.Load())); kerr != nil {
-		n.opts.Log.Warn("this witness could not save the latest Raft log positions at shutdown. If a witness is "+
-			"later restored from an old disk image, the rollback may go undetected", "err", kerr)
+		n.opts.Log.Warn("this witness could not save its record of each witness's Raft progress at shutdown. It may "+
+			"therefore fail to notice if a witness is later restored from an old disk image", "err", kerr)
 	}
 	if errors.Is(err, errDiskStalled) {
 		return err // Closing the log would wait for the disk.

@@ -78,9 +78,9 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 		return fmt.Errorf("Raft log entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
 		//nolint:staticcheck // The message starts with a proper name.
-		return fmt.Errorf("Raft log entry %d cannot be skipped. "+
-			"This witness's previous Quorate version may have applied the entry without crashing. "+
-			"A skip could therefore leave the witnesses with different data. Reinstall that version instead",
+		return fmt.Errorf("Raft log entry %d cannot be skipped. This witness may have applied the entry before its "+
+			"Quorate version was changed. A skip could then leave the witnesses with different data. Reinstall the "+
+			"previous Quorate version instead",
 			at.Index)
 	}
 	return nil
@@ -146,18 +146,19 @@ func (n *Node) crashAt(logEntry *raft.Log, cause any) {
 	err := record.save()
 	n.guard.mu.Unlock()
 	if err != nil {
-		n.opts.Log.Error("recovery from this crash may fail, because the witness cannot save the crash details. "+
+		n.opts.Log.Error("this witness cannot save the details of its crash, so `witnessd skip-entry` may not work. "+
 			"Make sure that the data directory is writable and has free space, then restart witnessd", "err", err)
 	}
-	next := fmt.Sprintf("If every witness stops at this entry, skip the entry on each of them. Run `witnessd "+
-		"skip-entry --index %d --term %d` (on an appliance, use the file skip-entry.yaml). "+
-		"If only this witness stops, upgrade or replace it", logEntry.Index, logEntry.Term)
+	next := fmt.Sprintf("If only this witness stops, upgrade or replace it. If every witness stops at this entry, "+
+		"run `witnessd skip-entry --index %d --term %d` on each of them (on an appliance, use the file "+
+		"skip-entry.yaml)", logEntry.Index, logEntry.Term)
 	if skipErr != nil {
 		next = "Do not run `witnessd skip-entry`. " + skipErr.Error()
 	}
-	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d). "+
-		"The entry contains the command %s. Cause: %v\n%s. "+
-		"See docs/guides/replace-witness.md", logEntry.Index, logEntry.Term, skippedCommand(logEntry).Kind, cause, next)
+	message := fmt.Sprintf("this witness is stopping, because it cannot apply Raft log entry %d (term %d). The "+
+		"entry's type is `%s`. Cause: %v\n"+
+		"%s. See docs/guides/replace-witness.md",
+		logEntry.Index, logEntry.Term, skippedCommand(logEntry).Kind, cause, next)
 	n.opts.Log.Error(message)
 	n.opts.crash(message)
 }
@@ -290,7 +291,7 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 			err = n.agreeToSkip(request.position())
 		default:
 			n.suspend(health.ImpairedSkippingEntry,
-				fmt.Sprintf("is waiting to skip Raft log entry %d (term %d). First, %s must also agree to skip it",
+				fmt.Sprintf("is waiting to skip Raft log entry %d (term %d). It still needs the agreement of %s",
 					request.Index, request.Term, strings.Join(missing, " and ")))
 			if !retry.Sleep(ctx, retryInterval) {
 				err = ctx.Err()

@@ -30,8 +30,8 @@ var (
 	// done nothing wrong.
 	errProbed          = errors.New("another witness connected only to check that this witness is running")
 	errRollbackPending = errors.New(
-		"the local witness was rolled back to an earlier state. " +
-			"It cannot vote until it has compared its Raft log with the other witnesses",
+		"the witness that rejected the connection was rolled back to an earlier state. It cannot vote until it has " +
+			"compared its Raft log with the other witnesses",
 	)
 )
 

@@ -113,9 +113,8 @@ func (p *components) openQnetd() error {
 		return err
 	}
 	if cfg.TLS != qnetd.TLSRequired {
-		p.log.Warn("the quorum device port accepts connections without TLS, "+
-			"so any client can pose as a corosync node. To prevent this, set `qnetd.tls` to `required`. "+
-			"The value `on` makes TLS optional",
+		p.log.Warn("the quorum device port accepts connections without TLS, so any client can pose as a corosync "+
+			"node. To prevent this, set `qnetd.tls` to `required` (`on` is not enough)",
 			"tls", cfg.TLS)
 	}
 	p.node.Handle(qnetd.AliveMethod, server.HandleAlive)
@@ -152,7 +151,7 @@ func (p *components) openDNS() error {
 		RateLimit:  cfg.rateLimit(),
 		Transfer:   cfg.Transfer.toServerConfig(),
 		Updates: cfg.Update.ServerConfig(p.node, func(key, zone, client, reason string) {
-			p.rejected.Remember(drift.PortDNS, key, client, "DNS update of zone "+zone+": "+reason)
+			p.rejected.Remember(drift.PortDNS, key, client, reason+" (zone "+zone+")")
 		}),
 	})
 	if err != nil {

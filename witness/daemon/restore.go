@@ -45,9 +45,9 @@ func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
 		"Check that this is the current time: %s.\n"+
 			"Epochs (promotion counters), etcd revisions and DNS serials are now based on\n"+
 			"this time. A wrong time can make them go backwards, which is unsafe.\n"+
-			"If the time is wrong, do not start witnessd. Instead, restore a backup\n"+
-			"into a new, empty data directory, and give the correct time with --clock.\n"+
-			"A restore loses the changes that were made after the backup.\n",
+			"If the time is wrong, do not start witnessd. Restore a backup into a new,\n"+
+			"empty data directory instead, and pass the correct time with --clock.\n"+
+			"That restore loses all changes made after the backup.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
@@ -122,10 +122,9 @@ func checkIdentityMatchesCA(cfg *Config, ca *membership.CA) error {
 	if same {
 		return nil
 	}
-	return fmt.Errorf("nothing was restored. The certificates in %s are from a different CA than the backup. "+
-		"Restoring with them would invalidate the existing client certificates. "+
-		"Move that directory aside and repeat the restore. The witness then gets a new certificate from the "+
-		"backup's CA",
+	return fmt.Errorf("nothing was restored. The backup has its own CA, which did not issue the certificates in %s. "+
+		"Keeping those certificates would invalidate the existing client certificates. Move that directory aside and "+
+		"repeat the restore. The witness then gets a new certificate from the backup's CA",
 		dir)
 }
 

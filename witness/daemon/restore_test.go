@@ -85,7 +85,7 @@ func TestRestoreAndRecover(t *testing.T) {
 
 	for input, want := range map[string]string{
 		"":          "no witness cluster name was entered",
-		"other\n":   "not named",
+		"other\n":   "not the name of the witness cluster",
 		"quorate\n": `"w9" is not one of the other witnesses`,
 	} {
 		if out, err := runWitnessd(t, input, "recover", "--config", path, "--i-have-lost", "w9"); err == nil ||

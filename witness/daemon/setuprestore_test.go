@@ -64,7 +64,7 @@ func TestRestoreKeepsTheCA(t *testing.T) {
 			must.NoError(t, os.Remove(filepath.Join(filepath.Dir(other.file), "identity", "ca.key")))
 		}
 		_, err := runWitnessd(t, "", "restore", "--config", other.file, "--backup", file, "--key", key)
-		if err == nil || !strings.Contains(err.Error(), "a different CA") {
+		if err == nil || !strings.Contains(err.Error(), "The backup has its own CA") {
 			t.Errorf("got %v for a restore into the directory of another cluster, want an error about the CA", err)
 		}
 		if left, _ := os.ReadDir(other.DataDir); len(left) > 0 {

@@ -28,8 +28,9 @@ func (p *components) searchVMs(
 	defer cancel()
 	found, err := finder.FindVMs(ctx, query)
 	if err != nil && ctx.Err() != nil {
-		return nil, fmt.Errorf("the search for VMs did not finish within %v. "+
-			"Check that this witness can reach the hypervisor or cloud API.\n%w", vmSearchTimeout, err)
+		return nil, fmt.Errorf("the search for VMs did not finish within %v. Check that this witness can reach the "+
+			"hypervisor or cloud API.\n"+
+			"Cause: %w", vmSearchTimeout, err)
 	}
 	return found, err
 }

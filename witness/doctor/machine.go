@@ -158,9 +158,9 @@ func checkDiskWrites(ctx context.Context, m *Machine) []api.Condition {
 	}
 	f, err := os.CreateTemp(m.DataDir, ".doctor-*")
 	if err != nil {
-		return newFinding(true, "depending on the error, free up disk space or correct the directory's owner. For a "+
-			"disk problem, remount the disk read-write, "+
-			"or replace the disk", "the data directory is not writable: %v", err)
+		return newFinding(true, "if permission is denied, correct the directory's owner. If the disk is full, free "+
+			"up space. Otherwise remount the disk read-write, or replace "+
+			"it", "the data directory is not writable: %v", err)
 	}
 	defer func() { _ = errors.Join(f.Close(), os.Remove(f.Name())) }()
 	var took []time.Duration
@@ -350,9 +350,9 @@ func CheckVMGeneration(c supervise.Config) []api.Condition {
 			"cannot read the VM generation ID. %s. Cause: %v", risk, err)
 	case id == "" && root.Board().Virtual:
 		return asAdvice(newFinding(false,
-			"with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. On other "+
-				"hypervisors, never restore a snapshot of this VM, and set `hardware.ignore_vm_generation_id: true` "+
-				"to turn this check off (see docs/guides/backup.md)",
+			"with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. With any other "+
+				"hypervisor, never restore a snapshot of this VM. You can then turn this check off with "+
+				"`hardware.ignore_vm_generation_id: true` (see docs/guides/backup.md)",
 			"this virtual machine has no VM generation ID. %s", risk))
 	}
 	return nil

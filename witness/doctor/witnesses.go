@@ -120,8 +120,8 @@ func checkStateConsistency(_ context.Context, responses *WitnessResponses) []api
 				return newFinding(true,
 					"save the logs of both witnesses. Then stop the witness that differs from the majority, "+
 						"and join it again with an empty data directory and a new name",
-					"the states of %s and %s differ. They should be equal, because both have applied the Raft log up "+
-						"to entry %d",
+					"witnesses %s and %s have different data. It should be identical, because both have applied the "+
+						"Raft log up to entry %d",
 					other.Node, status.Node, status.Index)
 			}
 		}
@@ -157,8 +157,8 @@ func checkFormerAddresses(_ context.Context, responses *WitnessResponses) (out [
 		if f, ok := responses.findFormerAddress(server); ok {
 			former := membership.FormerAddress{Witness: f.Witness, Peer: f.Peer, CurrentPeer: f.CurrentPeer}
 			out = append(out,
-				newFinding(false, "to save the new address in client.yaml, run `witnessctl status` on each client. "+
-					"Correct the address manually wherever it is set with --server or QUORATE_SERVER",
+				newFinding(false, "run `witnessctl status` on each client, which updates the address in client.yaml. "+
+					"If you pass the address with --server or QUORATE_SERVER, correct it there",
 					"this client still connects to %s", former)...)
 		}
 	}

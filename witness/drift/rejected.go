@@ -42,8 +42,8 @@ func reportRejectedClients(report *WitnessReport, add func(Difference)) {
 				},
 			}
 		case PortDNS:
-			diff.Text = fmt.Sprintf("%s rejected DNS updates in the last 10 minutes. "+
-				"They used key %q and came from %s. Cause: %s",
+			diff.Text = fmt.Sprintf("%s rejected DNS updates in the last 10 minutes. The updates used key %q and "+
+				"came from %s. Cause: %s",
 				report.Node, r.Client, r.Address, r.Reason)
 			diff.NextSteps = []api.Remedy{
 				{

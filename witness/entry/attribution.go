@@ -18,7 +18,7 @@ type Attribution struct {
 	RequestID   string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
 	TraceParent string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 
-	Accounts Accounts `json:"accounts,omitempty" doc:"the requester's SSO accounts, and the users who issued the requester's credential. To prevent self-approval, none of them can approve the request"`
+	Accounts Accounts `json:"accounts,omitempty" doc:"the accounts that cannot approve this request, to prevent self-approval. They are the requester's SSO accounts and the users who issued the requester's credential"`
 }
 
 // String returns the authenticated principal, followed by the unverified name if that differs.

@@ -26,8 +26,8 @@ type FeatureGated interface {
 // downgraded to a version that cannot apply its Raft log.
 func MustSupportLevel(level int) {
 	if level > MaxFeatureLevel {
-		panic(fmt.Sprintf("witness: the Raft log uses feature level %d, but this version supports only level %d. "+
-			"A newer version of Quorate wrote the log. Upgrade this witness", level, MaxFeatureLevel))
+		panic(fmt.Sprintf("the Raft log uses feature level %d, but this version supports only level %d. A newer "+
+			"version of Quorate wrote the log. Upgrade this witness", level, MaxFeatureLevel))
 	}
 }
 

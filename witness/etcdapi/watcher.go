@@ -17,9 +17,8 @@ import (
 var (
 	errEmptyRange     = errors.New("mvcc: watcher range is empty")
 	errDuplicateWatch = errors.New("mvcc: duplicate watch ID provided on the WatchStream")
-	errTooManyWatches = errors.New("quorate: too many watches are open. " +
-		"The limit applies per stream, per user and per witness. " +
-		"Close the watches that are not needed")
+	errTooManyWatches = errors.New("quorate: too many watches are open. This stream, this user or this witness has " +
+		"reached its limit. Close the watches that are not needed")
 )
 
 const (

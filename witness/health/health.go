@@ -116,20 +116,19 @@ type CauseInfo struct {
 var Causes = []CauseInfo{
 	{
 		CauseReady, Protected,
-		"failover is automatic and safe if the primary's host fails. " +
-			"This is true even if the host's BMC or its whole site fails too. " +
-			"When shown for the witnesses, this status means that they keep quorum if any one of them fails",
+		"failover is automatic and safe if the primary's host fails, even together with its BMC or its site. For the " +
+			"witnesses, this status means that any one witness can fail without a loss of quorum",
 		"",
 	},
 	{
 		CauseEvidenceLost, Partial,
-		"the cluster has lost a safeguard against split-brain. " +
-			"That safeguard was synchronous replication or a watchdog",
+		"synchronous replication or a watchdog no longer protects the cluster against split-brain",
 		"restore synchronous replication or the watchdog. If you no longer use that safeguard, remove it from " +
 			"`accepted_evidence`",
 	},
 	{
-		CauseQuorumAtOneSite, Partial, "the witnesses would lose quorum if the primary's site failed",
+		CauseQuorumAtOneSite, Partial, "too few witnesses are running outside the primary's site. If that site " +
+			"failed, the witnesses would lose quorum",
 		"restart any witness that is down, or move a witness to a third site",
 	},
 	{
@@ -141,7 +140,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseAssumed, Partial,
-		"if fencing fails, failover relies only on lease expiry or software self-fencing. This risks split-brain",
+		"the cluster has no reliable fallback for fencing. If fencing fails, failover assumes that the old primary " +
+			"has stopped itself. This risks split-brain",
 		"set up synchronous replication or a hardware watchdog",
 	},
 	{
@@ -154,7 +154,7 @@ var Causes = []CauseInfo{
 		CauseUnknownFencing, Partial,
 		"a corosync node has no fence device in Quorate. " +
 			"The witnesses therefore do not know whether Pacemaker can fence the node",
-		"configure a fence device or SBD",
+		"configure a fence device for the node in Quorate, or set up SBD",
 	},
 	{
 		CauseReplicaAPIUnreachable, Partial,
@@ -177,14 +177,14 @@ var Causes = []CauseInfo{
 	{
 		CauseApplyLag,
 		Partial,
-		"a failover would be delayed. " +
-			"All replicas have a backlog of changes that they have received but not yet applied",
+		"all replicas are behind in applying the changes that they have received. This backlog would delay a " +
+			"failover",
 		"find out what slows down or blocks replication",
 	},
 	{
 		CauseResidency, Partial,
-		"the data residency rules may be violated. Either the primary runs in a forbidden jurisdiction, or a " +
-			"member's location is unknown because the member is not listed in `members`",
+		"the primary runs in a forbidden jurisdiction, or a member is missing from `members`. Quorate cannot check " +
+			"the data residency rules for a missing member, because its location is unknown",
 		"if the primary is in the wrong jurisdiction, switch over to a member in an allowed one. " +
 			"If a member is not listed, add it to the cluster's `members`",
 	},
@@ -197,7 +197,8 @@ var Causes = []CauseInfo{
 	{
 		CauseQuorumAtRisk,
 		Unprotected,
-		"if one more witness fails, the witnesses lose quorum. No failover is possible without quorum",
+		"the witnesses have just enough votes for a quorum. If one more witness fails, they lose quorum and no " +
+			"failover is possible",
 		"restart the witness that is down, or replace it with `witnessctl witness replace`",
 	},
 	{
@@ -229,7 +230,8 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseWrongHost, Unprotected,
-		"fencing would power off the wrong host. The primary connects from another host's address",
+		"the primary connects from an address that is configured for another host. Fencing would therefore power off " +
+			"the wrong host",
 		"correct the configuration. Check the member's name, the member's `host`, and the `addresses` of the hosts",
 	},
 	{
@@ -245,19 +247,16 @@ var Causes = []CauseInfo{
 	},
 	{
 		CauseNoVote, Unprotected,
-		"a corosync cluster's quorum is at risk. The cluster lacks the quorum device's vote, or would lose " +
-			"quorum if one more node failed",
-		"start the missing node and its corosync-qdevice",
+		"a corosync cluster lacks the quorum device's vote, or would lose quorum if one more node failed",
+		"start any node that is down, and make sure that corosync-qdevice runs on every node",
 	},
 	{
 		CauseVoteNotTransferable, Unprotected,
-		"if a corosync node fails, an operator must fence it. " +
-			"Until then, no other node gets the quorum device's vote. This " +
-			"happens with the `2nodelms` algorithm, and with the `lms` algorithm if `wait_for_all` is on",
-		"test the fence devices and set `fencing: proactive`, so that the witnesses fence the node. " +
-			"Alternatively, switch to the `ffsplit` algorithm. " +
-			"With `lms`, Quorate assumes by default that `wait_for_all` is on. " +
-			"Set `wait_for_all: no` in the cluster's Quorate configuration only if it is off in corosync.conf",
+		"a failed corosync node would keep the quorum device's vote until an operator fenced it. Failover is " +
+			"therefore manual. This affects the `2nodelms` algorithm, and `lms` with `wait_for_all` on",
+		"choose one of three options. (1) Test the fence devices and set `fencing: proactive`, so that the witnesses " +
+			"fence a failed node. (2) Switch corosync to the `ffsplit` algorithm. (3) Set `wait_for_all: no` in " +
+			"Quorate. Option 3 is safe only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`",
 	},
 	{
 		CauseUnconfiguredNode, Unprotected,
@@ -347,8 +346,15 @@ func Overall(witnesses Health, clusters []Health) Health {
 	case worst.Status == Protected && len(clusters) > 0:
 		worst.Reason += ". Every cluster is protected"
 	case othersWithStatus > 0 && worst.Status != Protected:
-		worst.Reason += fmt.Sprintf(". Other clusters with this status: %d (see `witnessctl cluster list`)",
-			othersWithStatus)
+		noun := "cluster"
+		if worst.Cluster != "" {
+			noun = "other cluster"
+		}
+		if othersWithStatus > 1 {
+			noun += "s"
+		}
+		worst.Reason += fmt.Sprintf(". This status also applies to %d %s (see `witnessctl cluster list`)",
+			othersWithStatus, noun)
 	}
 	return worst
 }

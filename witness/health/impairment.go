@@ -96,8 +96,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		}}
 	case ImpairedAddressRejected:
 		return []api.Remedy{{
-			Text: "give " + name + " an address that the other witnesses can reach: either its old address or an " +
-				"unused one. The other witnesses detect the change automatically. To verify, run:",
+			Text: "give " + name + " its old address or an unused one. The other witnesses detect the change " +
+				"automatically if they can reach that address. To verify, run:",
 			Command: "witnessctl witness list",
 		}}
 	case ImpairedAddressMismatch:
@@ -112,8 +112,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedUnreachable:
 		return []api.Remedy{
 			{
-				Text: "a firewall or the network keeps the other witnesses from reaching this witness. " +
-					"Allow them to reach its peer port. To check that the witness is listening, run:",
+				Text: "check the firewall and the network. The witness must be reachable on its peer port. To see " +
+					"whether it is listening, run:",
 				Host:    name,
 				Command: "ss -lntp",
 			},
@@ -122,29 +122,27 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedCertificate:
 		return []api.Remedy{
 			{
-				Text:    "first check the certificate and the clock of this witness:",
+				Text:    "first check the certificate and the clock of " + name + ":",
 				Host:    name,
 				Command: "witnessd doctor",
 			},
 			{
-				Text: "if the certificate is wrong or expired, replace it. " +
-					"To get a new certificate from the witnesses, create an invitation:",
+				Text: "if the certificate is wrong or expired, get a new one from the other witnesses. This requires " +
+					"an invitation:",
 				Command: "witnessctl witness invite",
 			},
 		}
 	case ImpairedRolledBack:
 		return []api.Remedy{
 			{Text: "start the other witnesses if they are down. " +
-				"This witness rejoins automatically as soon as they respond"},
-			{Text: "a report that the VM generation ID changed can be a false alarm. " +
-				"Override it only if you are sure that the VM was not restored from a snapshot. " +
-				"To do so, set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml and restart the witness. " +
-				"The setting does not help if the witness has found other signs of a rollback"},
+				"Witness " + name + " rejoins automatically as soon as they respond"},
+			{Text: "a changed VM generation ID can be a false alarm. Override this check only if you are sure that " +
+				"the VM was not restored from a snapshot: set `hardware: {ignore_vm_generation_id: true}` in " +
+				"witnessd.yaml, and restart the witness. Other signs of a rollback cannot be overridden"},
 			{
-				Text: "only if the missing witnesses are permanently lost, recover without them as a last resort. " +
-					"Stop all surviving witnesses. Then run the recovery on just one of them. " +
-					"The data of " + name + " may be outdated, so choose a survivor that was not rolled back, " +
-					"if there is one:",
+				Text: "as a last resort, recover without the missing witnesses. Do this only if they are permanently " +
+					"lost. Stop all surviving witnesses, and run the recovery on just one of them. The data " +
+					"of " + name + " may be outdated, so prefer a survivor that was not rolled back:",
 				Host:    name,
 				Command: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME",
 			},
@@ -152,14 +150,14 @@ func (i *Impairment) NextSteps() []api.Remedy {
 	case ImpairedWiped:
 		return []api.Remedy{
 			{
-				Text: "if the witness's data disk is just not mounted, mount the disk and restart the witness. " +
-					"Otherwise remove the witness:",
+				Text: "check whether the witness's data disk is mounted. If it is not, mount it and restart the " +
+					"witness. If the data is really lost, remove the witness:",
 				Command: "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
 			},
 			{
-				Text: "then stop witnessd on that machine, and move its configuration and data directories aside. On " +
-					"an appliance, do a factory reset instead. Join the machine as a new witness with a new name, " +
-					"and restore any custom settings, such as DNS keys. To get the join instructions, run:",
+				Text: "after the removal, reset the machine: stop witnessd, and move its configuration and data " +
+					"directories aside (on an appliance, do a factory reset). Then join it under a new name, and " +
+					"restore custom settings such as DNS keys. To get the join instructions, run:",
 				Command: "witnessctl witness invite",
 			},
 		}
@@ -167,7 +165,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 		return []api.Remedy{
 			{Text: "decide which machine should run " + name + ", and shut down every other copy of that witness"},
 			{
-				Text: "then, if " + name + " does not vote, confirm the move on the machine that you chose:",
+				Text: "if " + name + " still does not vote, confirm on the chosen machine that it now runs " +
+					"this witness:",
 				Host: name, Command: "witnessd confirm-move",
 			},
 		}

@@ -104,8 +104,9 @@ var applianceAlternatives = []struct{ match, text, command string }{
 	},
 	{
 		"witnessd.yaml",
-		"SENTENCE On an appliance, power NAME off. Put the edited witnessd.yaml in the `quorate` directory on its " +
-			"QUORATE partition, and power it on again (docs/guides/appliance.md)",
+		"SENTENCE NAME is an appliance, so make the change as follows. Power NAME off, put the edited witnessd.yaml " +
+			"in the `quorate` directory on its QUORATE partition, and power it on again " +
+			"(docs/guides/appliance.md)",
 		"",
 	},
 	{
@@ -113,27 +114,25 @@ var applianceAlternatives = []struct{ match, text, command string }{
 		"witnessctl appliance upgrade --image FILE NAME",
 	},
 	{"systemctl restart", "TEXT " + applianceRestart, ""},
-	{"systemctl disable", "TEXT power NAME off with its power button", ""},
+	{"systemctl disable", "TEXT use the power button of NAME", ""},
 	{"timedatectl", "configure an NTP server that NAME can reach:", "witnessctl appliance set NAME ntp=SERVER"},
 	{
 		"du -x",
-		"lower `backup.keep` to keep fewer backups. If that does not free enough space on NAME, " +
-			"replace NAME with a new witness:",
+		"lower `backup.keep` to keep fewer backups. If the disk of NAME stays full, replace NAME. To invite a new " +
+			"witness, run:",
 		"witnessctl witness invite",
 	},
 	{"dmesg", "replace the disk of NAME, and " + applianceLog, ""},
 	{
 		"its peer port",
-		"allow the other witnesses to reach the peer port of NAME. A firewall or the network is blocking them",
+		"check the firewall and the network. The other witnesses must be able to reach the peer port of NAME",
 		"",
 	},
 	{"ss -tn", "block the sources of the unauthenticated connections with a firewall in front of NAME", ""},
-	{"ss -l", "NAME listens on a port that another witness does not. " +
-		"An appliance runs only built-in services, so compare the settings of NAME with those of the other " +
-		"witnesses", ""},
-	{"nft ", "the witnesses have different firewall rules. " +
-		"NAME is an appliance and sets its rules automatically, so look for unwanted changes on the other " +
-		"witnesses", ""},
+	{"ss -l", "compare the settings of NAME with those of the other witnesses. NAME is an appliance, so only its " +
+		"built-in services can open a port", ""},
+	{"nft ", "look for unwanted firewall changes on the other witnesses. NAME is an appliance and sets its own rules " +
+		"automatically", ""},
 	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 

@@ -72,7 +72,7 @@ func (v *Validator) CheckDNSPolicy(path string, p *DNSPolicy, extraWhenEmpty ...
 type Loss struct {
 	Kind         string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
 	Name         string `json:"name" doc:"the name of the cluster, zone, pool or external record that the new configuration disrupts. To confirm the change, pass this name in the 'confirm' parameter"`
-	What         string `json:"what" enum:"vote,protection,names" doc:"what the affected object would lose. With 'vote', a member could no longer be primary or, in a corosync cluster, get the quorum device's vote. 'protection' means fencing. 'names' means DNS names, service addresses or Sentinel names"`
+	What         string `json:"what" enum:"vote,protection,names" doc:"what the affected object would lose. 'vote' means a member's right to be primary (for corosync, to get the quorum device's vote). 'protection' means fencing. 'names' means DNS names, service addresses or Sentinel names"`
 	CurrentState string `json:"current_state" doc:"the state of the cluster, zone, pool or external record under the existing configuration"`
 	Text         string `json:"text" doc:"the effect of the change"`
 }

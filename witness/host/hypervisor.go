@@ -114,9 +114,9 @@ func DescribeHypervisorPowerOff(hostName string, hypervisors []string) string {
 // checkHypervisorDevice rejects a device that names a hypervisor but cannot switch one.
 func (v *Validator) checkHypervisorDevice(path string, d *Device) {
 	if d.Hypervisor != "" && (d.IsVMDriver() || d.IsPassive()) {
-		v.Add(path+".hypervisor", "remove the key `hypervisor` from device %q. "+
-			"On a device, that key names the hypervisor that the device powers off, not where a VM runs. "+
-			"The driver %s cannot power off a hypervisor", d.Name, d.Driver)
+		v.Add(path+".hypervisor", "device %q has the key `hypervisor`, but its driver %s cannot power off a "+
+			"hypervisor. Remove the key. It is meant for a hypervisor's own BMC or PDU, and does not say where a "+
+			"VM runs", d.Name, d.Driver)
 	}
 }
 
@@ -137,22 +137,22 @@ func (v *Validator) checkHypervisorLevels(path string, h *Host) {
 		}
 		switch {
 		case d.Hypervisor != hypervisor:
-			v.Add(at, "fencing level %d of host %q mixes devices for different machines. "+
-				"One device has `hypervisor: %s`, but device %q does not. "+
-				"Give each hypervisor its own level", step.Level, h.Name, hypervisor, d.Name)
+			v.Add(at, "fencing level %d of host %q mixes devices for different machines. The level powers off "+
+				"hypervisor %s, but device %q is not configured for that hypervisor. Give each hypervisor its "+
+				"own level", step.Level, h.Name, hypervisor, d.Name)
 		case vm == nil || !vmDrivers[vm.Driver]:
-			v.Add(at, "host %q cannot be fenced through its hypervisor with device %q. "+
-				"Quorate needs a `libvirt` or `proxmox` device to check where the VM runs. "+
-				"Add such a device as fencing level 1. Otherwise, remove %[2]q from the host's `fence` list "+
-				"and rely on synchronous replication to prevent split-brain", h.Name, d.Name)
+			v.Add(at, "host %q needs a `libvirt` or `proxmox` device. Quorate uses it to check where the VM runs "+
+				"before device %q powers off the hypervisor. Add such a device as fencing level 1. If you "+
+				"cannot, remove %[2]q from the host's `fence` list and rely on synchronous replication to "+
+				"prevent split-brain", h.Name, d.Name)
 		case vm.Driver == "libvirt" && !vm.HasURLWithHost(hypervisor):
-			v.Add(at, "Quorate needs a libvirt connection to hypervisor %s to detect its failure. "+
-				"In device %q, add a URI with %[1]s as its host name to the list in `url`",
+			v.Add(at, "the `url` list of device %[2]q has no entry for hypervisor %[1]s. Quorate needs that "+
+				"connection to detect a failure of the hypervisor. Add a libvirt URI with %[1]s as its host name",
 				hypervisor, vm.Name)
 		case slices.ContainsFunc(h.Fence, isLaterOwnLevel):
-			v.Add(at+".level", "device %q would power off hypervisor %s too early. The other devices of host %q "+
-				"would not have been tried yet. Give this device a higher `level` than those "+
-				"devices", d.Name, hypervisor, h.Name)
+			v.Add(at+".level", "the `level` of device %q is too low. The device powers off the whole hypervisor %s, "+
+				"so Quorate must try the other devices of host %q first. Give this device a higher `level` than "+
+				"those devices", d.Name, hypervisor, h.Name)
 		}
 	}
 }

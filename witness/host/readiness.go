@@ -174,11 +174,25 @@ func (v View) DescribeBrokenPaths(host string) string {
 	for _, t := range s.WrongDevices(host) {
 		out = append(out, fmt.Sprintf("fence device %s seems to control another machine. %s", t.Device, t.WrongReason))
 	}
+	// Witnesses that have the same problem are named together.
+	var problems []string
+	affected := map[string][]string{}
 	for _, p := range s.Host(host).FencePaths {
-		if !p.Ready {
-			out = append(out,
-				fmt.Sprintf("witness %[2]s cannot use fence device %[1]s (%[3]s)", p.Device, p.Witness, p.Detail))
+		if p.Ready {
+			continue
 		}
+		problem := fmt.Sprintf("cannot use fence device %s (%s)", p.Device, p.Detail)
+		if affected[problem] == nil {
+			problems = append(problems, problem)
+		}
+		affected[problem] = append(affected[problem], p.Witness)
+	}
+	for _, problem := range problems {
+		subject := "witness"
+		if len(affected[problem]) > 1 {
+			subject = "witnesses"
+		}
+		out = append(out, fmt.Sprintf("%s %s %s", subject, strings.Join(affected[problem], ", "), problem))
 	}
 	readyWitnesses := s.ReadyWitnesses(host)
 	for _, w := range readyWitnesses {

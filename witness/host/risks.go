@@ -41,9 +41,10 @@ func Risks(deviceList []Device, hosts []Host, poweredWitnesses map[string][]stri
 						"device",
 						step.Device,
 						other,
-						fmt.Sprintf("%s is also a fence device of %s. When the device powers off one host, the "+
-							"witnesses could wrongly consider the other host fenced. Give each host its own device. "+
-							"For a shared PDU, configure one device for each host's outlets", step.Device, other),
+						fmt.Sprintf("hosts %[3]s and %[2]s share fence device %[1]s. When the device powers off one "+
+							"host, the witnesses could wrongly consider the other host fenced. Give each host "+
+							"its own device. For a shared PDU, configure one device for each host's "+
+							"outlets", step.Device, other, h.Name),
 					})
 			}
 		}
@@ -130,33 +131,32 @@ func (h *Host) findFencingRisks(devices map[string]*Device, poweredWitnesses map
 				"feed",
 				feeds[0],
 				"",
-				fmt.Sprintf("%[3]s cannot be fenced if power feed %[2]s fails. "+
-					"Its fence devices %[1]s depend on that feed. Move one of them to another feed",
-					strings.Join(onKnownFeeds, " and "), feeds[0], h.Name),
+				fmt.Sprintf("the fence devices of host %[3]s all use the same power feed (%[2]s). If that feed "+
+					"fails, the host cannot be fenced. Move one of the devices (%[1]s) to another feed",
+					strings.Join(onKnownFeeds, ", "), feeds[0], h.Name),
 			})
 	}
 	if allSitesKnown && len(sites) == 1 {
 		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf(
-			"%s cannot be fenced if site %s fails. All its fence devices are at that site. "+
-				"Automatic failover then relies on synchronous replication or a watchdog", h.Name, sites[0])})
+			"all fence devices of host %s are at site %s. If that site fails, the host cannot be fenced. Automatic "+
+				"failover then relies on synchronous replication or a watchdog", h.Name, sites[0])})
 	}
 	switch {
 	case len(switching) == 1 && devices[switching[0]].IsVMDriver():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
-			"%s may be impossible to fence if its hypervisor fails. %s is its only fence device. "+
-				"Automatic failover then relies on another safeguard, such as synchronous replication",
+			"host %s has only one fence device (%s), which may stop working if the hypervisor fails. Automatic "+
+				"failover then relies on another safeguard, such as synchronous replication",
 			h.Name, switching[0])})
 	case len(switching) == 1 && devices[switching[0]].FencesStorage():
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
-			"no witness can power %s off, because its only fence device is %s. "+
-				"That device only blocks the host's access to Ceph, so a hung host can still serve stale reads. "+
-				"If the host has a BMC, add it as fencing level 1",
+			"host %s has no fence device that can power it off. Device %s only blocks the host's access to Ceph, so "+
+				"a hung host can still serve stale reads. If the host has a BMC, add it as fencing level 1",
 			h.Name, switching[0])})
 	case len(switching) == 1:
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
-			"%s is the only fence device of %s. If the host and the device fail together, "+
-				"automatic failover relies on synchronous replication or a watchdog. "+
-				"Add a PDU as a second fencing level. A PDU covers a BMC failure, but not a failure of the whole site",
+			"host %[2]s has only one fence device (%[1]s). If the host and the device fail together, automatic "+
+				"failover relies on synchronous replication or a watchdog. Add a PDU as a second fencing level. "+
+				"A PDU helps if the BMC fails, but not if the whole site fails",
 			switching[0], h.Name)})
 	case len(switching) == 0 && len(h.Fence) > 0:
 		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf(
@@ -240,9 +240,9 @@ func AttemptTimeoutWarnings(devices []Device, hosts []Host) []ValidationError {
 			}
 			out = append(out, ValidationError{
 				Path: fmt.Sprintf("devices[%d].settings.attempt_timeout", i),
-				Msg: fmt.Sprintf("the `attempt_timeout` of device %[1]s is too long. Quorate waits only %[2]v before "+
-					"it tries the next fencing level of %[3]s. Set `attempt_timeout` to %[2]v or less, or move the "+
-					"device to the last fencing level",
+				Msg: fmt.Sprintf("the `attempt_timeout` of device %[1]s is longer than %[2]v. Quorate ignores the "+
+					"extra time, because it tries the next fencing level of host %[3]s after %[2]v. Set "+
+					"`attempt_timeout` to %[2]v or less, or move the device to the last fencing level",
 					step.Device, maxTimeBeforeNextLevel, h.Name),
 			})
 		}

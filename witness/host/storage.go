@@ -118,9 +118,9 @@ func (v *Validator) checkStorageLevel(path string, h *Host) {
 			return other != step && (other.Level == step.Level || isLater)
 		}
 		if slices.ContainsFunc(h.Fence, isMisplaced) {
-			v.Add(at+".level", "device %q needs a fencing level of its own, after the other devices of %q. "+
-				"The device only blocks access to Ceph and leaves the host running, so a power-off must be tried "+
-				"first. A host can have only one such device",
+			v.Add(at+".level", "device %q must come last for host %q, in a fencing level of its own. The device only "+
+				"blocks access to Ceph and leaves the host running, so Quorate must try a power-off first. Use "+
+				"at most one Ceph fence device per host",
 				d.Name, h.Name)
 		}
 	}
@@ -144,9 +144,9 @@ func (v *Validator) checkBlockedAddresses(list []Host) {
 		for _, text := range d.blockedAddresses() {
 			address := CanonicalAddress(text)
 			if owner := ownerOf[address]; address != "" && owner != "" && owner != h.Name {
-				v.Add(fmt.Sprintf("hosts[%d].fence", i), "fencing %q would block %s in Ceph, but that address "+
-					"belongs to host %q. Give each host its own fence device for Ceph, "+
-					"with only the addresses of that host", h.Name, text, owner)
+				v.Add(fmt.Sprintf("hosts[%d].fence", i), "the Ceph fence device of host %q lists address %s, which "+
+					"belongs to host %q. Fencing would block the wrong host. Give each host its own Ceph fence "+
+					"device, and list only that host's addresses", h.Name, text, owner)
 				continue
 			}
 			ownerOf[address] = h.Name

@@ -78,7 +78,7 @@ func (a *API) probeReceivers(
 		return doc.Warnings(base, func(view *witness.Config) (out []host.ValidationError) {
 			for i, r := range view.Receivers {
 				for _, text := range texts[r.Name] {
-					msg := fmt.Sprintf("the test of receiver %q from witness %s did not fully succeed. Details: %s",
+					msg := fmt.Sprintf("receiver %q may not work from witness %s. Details: %s",
 						r.Name, a.backend.NodeInfo().Name, text)
 					out = append(out, host.ValidationError{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: msg})
 				}

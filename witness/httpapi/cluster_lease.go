@@ -72,9 +72,9 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 	m, b := a.newMemberUpdate(ctx, in.Lease, &in.Body.LeaseRequest), &in.Body
 	// The epoch keeps a delayed request from releasing a lease that the member has acquired again.
 	if b.Epoch == 0 && !b.EndSession {
-		return api.LeaseBody{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
-			"Set `epoch` to the number that was returned with the lease, or set `leave` to true to tell the "+
-			"witnesses that the member has stopped")
+		return api.LeaseBody{}, errorf(entry.CodeInvalid, "the release request needs the field `epoch` or "+
+			"the field `leave`. To release the lease, send the `epoch` that you received with it. "+
+			"To also report that the member has stopped, send `leave: true`")
 	}
 	m.Release = true
 	m.Epoch = b.Epoch

@@ -36,9 +36,9 @@ func (u *uptimeTracker) checkAndRecord(m *lease.MemberUpdate) *entry.Error {
 	key := leaseMember{m.Lease, m.Member}
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
-		return entry.Refusedf(api.RuleLeaseEnded, "the lease request for member %s of cluster %s was rejected. "+
-			"The member's uptime went backwards without a reboot, so its VM may have been resumed from a snapshot. "+
-			"If so, stop that VM, because it could act as a second primary",
+		return entry.Refusedf(api.RuleLeaseEnded, "the uptime of member %s of cluster %s went backwards "+
+			"without a reboot. Its lease request was rejected. Check whether its VM was resumed from a snapshot. "+
+			"If it was, stop the VM, because it could act as a second primary",
 			m.Member, m.Lease)
 	}
 	if u.latest == nil {

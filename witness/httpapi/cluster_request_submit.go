@@ -138,7 +138,7 @@ func (a *API) explainSubmitError(
 		// HTTP libraries retry a 503 automatically, which is unsafe without a key.
 		if c.hasNoIdempotencyKey && out.Key != "" {
 			out.Code = entry.CodeInDoubt
-			out.Message = "the request may have been accepted, but no quorum of witnesses confirmed it. " +
+			out.Message = "no quorum of witnesses confirmed the request, but it may still take effect. " +
 				"Do not repeat it. Check its status with GET /v1/requests?consistent=1&key=" + out.Key +
 				". To make future requests safe to retry, send an " + api.HeaderIdempotencyKey + " header"
 		}
@@ -275,7 +275,7 @@ func (a *API) cancelRequest(ctx context.Context, in *cancelInput) (adminapi.Requ
 }
 
 type requestsInput struct {
-	Key   string   `query:"key" maxLength:"500" doc:"return only the request that you sent with this idempotency key. If a query with consistent=1 finds nothing after the request's deadline, the request was not accepted and will never run"`
+	Key   string   `query:"key" maxLength:"500" doc:"return only the request that you sent with this idempotency key. To rule out that the request will run, wait until its deadline has passed, and then query with consistent=1. An empty result then means that the request was not accepted"`
 	Kind  []string `query:"kind" enum:"fence-off,fence-on,fence-unblock,reboot,switchover,confirm-off" doc:"only requests of these kinds"`
 	State []string `query:"state" enum:"pending,approval,running,done,refused,failed" doc:"only requests with one of these statuses"`
 	ScopeFilter

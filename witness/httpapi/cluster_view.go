@@ -135,9 +135,9 @@ func ineligibleReason(s *witness.State, c *cluster.Cluster, m *cluster.Member) s
 		// If an agent on the host reports for the member, prefer the more specific reason that a
 		// replica would get.
 	case !m.Healthy() && c.Traits().AgentSessions:
-		return cmp.Or(textutil.ErrorText(s.CheckEligible(c, m)), "its state is "+m.State)
+		return cmp.Or(textutil.ErrorText(s.CheckEligible(c, m)), `its state is "`+m.State+`"`)
 	case !m.Healthy():
-		return "its state is " + m.State
+		return `its state is "` + m.State + `"`
 	}
 	return ""
 }

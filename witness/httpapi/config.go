@@ -32,7 +32,7 @@ func (in *ConfigInput) readManifest() *manifest.Manifest {
 type ChangeInput struct {
 	BaseVersion uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the change is rejected with a conflict error. If omitted, the change applies to the current version"`
 	By          string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. If the caller is authenticated, the caller's own name is recorded"`
-	Confirm     []string `query:"confirm" doc:"comma-separated names of the services whose disruption you accept. A change that would disrupt any other service is rejected (rule config.confirm)"`
+	Confirm     []string `query:"confirm" doc:"the clusters and other objects that this change is allowed to disrupt, as comma-separated names. The change is rejected if it would disrupt anything else (rule config.confirm)"`
 	DryRun      bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
 	Emergency   bool     `query:"emergency" doc:"bypass change review: the change needs no ticket or approval, and change freezes do not apply. A reason is required, and a second user must review the change afterwards"`
 	Precondition

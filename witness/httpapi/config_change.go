@@ -121,7 +121,7 @@ func (a *API) tryChangeConfig(
 	// witness.
 	if names := host.UnconfirmedLosses(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return adminapi.ConfigApplyResponse{}, unconfirmedLossesError(&out,
-			"nothing was applied, because the change disrupts running services", names)
+			"nothing was applied, because the change would disrupt running services", names)
 	}
 	cmd := witness.Configure{Config: *cfg, BaseVersion: s.ConfigVersion, By: resolveAuthor(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
@@ -168,7 +168,7 @@ func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, name
 	}
 	next := "Review the change again with `witnessctl apply --dry-run`"
 	if len(names) > 0 {
-		next = "You must confirm the disruption to " + strings.Join(names, ", ")
+		next = "Your confirmation is required for: " + strings.Join(names, ", ")
 	}
 	text := []string{why + ". " + next}
 	for _, l := range plan.Losses {
@@ -176,7 +176,7 @@ func unconfirmedLossesError(plan *adminapi.ConfigApplyResponse, why string, name
 	}
 	if len(names) > 0 {
 		text = append(text, fmt.Sprintf("Review the change with `witnessctl apply --dry-run`. "+
-			"To confirm it, repeat your command with --yes %s --base-version %d (the current configuration version). "+
+			"To apply it anyway, repeat your command with `--yes %s --base-version %d`. "+
 			"In the API, use the parameters `confirm` and `base`",
 			strings.Join(names, ","), plan.Version))
 	}

@@ -9,10 +9,11 @@ document:
       The HTTP API of Quorate, a quorum witness and fencing service. Use it to read the status of clusters, to request switchovers and fencing, and to manage the configuration. Every witness serves this API.
 
       - Every response, including an error, has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id. A response also has the header Traceparent if the request had one.
-        An operation that accepts If-None-Match returns an ETag. Errors use the format of RFC 9457.
+      - An operation that accepts If-None-Match returns an ETag.
+      - Errors use the format of RFC 9457 (problem details).
       - Under /v1, a request with an unknown or duplicate query parameter or body field is refused.
       - From release 1.0 on, the values of an `enum` do not change within /v1. An `x-extensible-enum` lists the current values, and later releases may add more. Responses may gain new fields.
-      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. In the configuration, a duration can also be a whole number of days, such as 90d. If a duration is a plain number, `x-unit` gives its unit.
+      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. In the configuration, a duration can also be a whole number of days, such as 90d. Other duration fields are plain numbers, and `x-unit` gives their unit.
       - `x-permission` is the permission that an operation requires, and `x-roles` lists the roles that have it. A role can be limited to a cluster, a site or a tier. The admin role has all permissions.
       - This document is at /openapi.json and /openapi.yaml, and as OpenAPI 3.0 at /openapi-3.0.json and /openapi-3.0.yaml.
     license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}
@@ -90,7 +91,7 @@ document:
       token: {type: http, scheme: bearer, description: "A Quorate token (qt_…), or a token from your identity provider."}
       certificate: {type: mutualTLS, description: "A client certificate (mTLS), such as one from `witnessctl cert issue`."}
     parameters:
-      Quorate-By: {name: Quorate-By, in: header, schema: &string {type: string}, description: "The user on whose behalf a service account sends the request."}
+      Quorate-By: {name: Quorate-By, in: header, schema: &string {type: string}, description: "The name of a user. A service account sends this header when it acts for that user."}
       Quorate-Reason: {name: Quorate-Reason, in: header, schema: *string, description: "The reason for the change, which is recorded in the audit log."}
       Quorate-Ticket: {name: Quorate-Ticket, in: header, schema: *string, description: "The ID of the change or incident in your ticket system."}
       X-Request-Id: {name: X-Request-Id, in: header, schema: *string, description: "An ID for the request. It is returned in the response and written to the log."}
@@ -101,7 +102,7 @@ document:
       Quorate-Age: {schema: {type: number, format: double, x-unit: seconds}, description: Seconds since the witness last had contact with a quorum.}
       X-Request-Id: {schema: *string, description: "The ID from the request, or a generated ID if the request had none."}
       Traceparent: {schema: *string, description: "The trace context from the request, if it was valid."}
-      ETag: {schema: *string, description: "The version of the response. Send it in If-None-Match to read the object only if it has changed. Some updates accept it in If-Match, and fail if the object has changed."}
+      ETag: {schema: *string, description: "The version of the response. To read the object only if it has changed, send this value in If-None-Match. To update the object only if it is unchanged, send it in If-Match (where the operation lists that header)."}
       Location: {schema: *string, description: The URL at which to read the status of the request.}
       Idempotent-Replayed: {schema: {type: boolean}, description: "True if an earlier request had the same idempotency key. In that case, the response shows the current status of the original request, and no new request was created."}
       Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds to wait before retrying.}
@@ -119,7 +120,7 @@ document:
           kind: {description: "a stable identifier for the type of event; later releases may add more"}
       Health:
         properties:
-          cause: {description: "a stable ID for the cause of the health status. To look it up, run `witnessctl explain ID`. In the response to a load balancer's health check, this field is empty unless the caller has read permission for the cluster"}
+          cause: {description: "a stable ID for the cause of the health status. To look it up, run `witnessctl explain ID`. The health checks for load balancers show it only to callers with read permission for the cluster"}
       Request:
         properties:
           status: {description: "the status of the request. The value `approval` means that the request is waiting for a second user's approval. The values `done`, `refused` and `failed` are final"}
@@ -138,7 +139,7 @@ errors:
   "413": {name: TooLarge, description: "The request body is too large."}
   "415": {name: WrongType, description: "The content type of the request body is not supported."}
   "422": {name: Refused, description: "A safety rule refused the request. The `rule` field has the ID of the rule.", headers: *ended}
-  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. To check whether the request was accepted, query GET /v1/requests?consistent=1&key=KEY, where KEY is the `key` field of this response.", headers: *ended}
+  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. If the `code` field is `unconfirmed`, the action has ended, but its result could not be verified. If it is `in-doubt`, the request may or may not have been accepted. To find out, query GET /v1/requests?consistent=1&key=KEY, using the `key` field of this response.", headers: *ended}
   "429": {name: Exhausted, description: "A rate limit or quota was reached.", headers: [Retry-After]}
   "500": {name: Internal, description: "The witness had an internal error. Its log has the details."}
   "503": {name: NoQuorum, description: "The witness cannot reach a quorum.", headers: [Retry-After]}
@@ -199,7 +200,7 @@ operations:
       "200": {content: &stream {text/event-stream: {schema: {$ref: "#/components/schemas/Event"}}}}
   follow-events:
     responses:
-      "200": &events {description: "A stream of unnamed server-sent events. The id of each event is its sequence number, and its data is an Event. An event of the kind `gap` means that some events are missing.", content: *stream}
+      "200": &events {description: "A server-sent events (SSE) stream. Each SSE message has an Event object in `data`, its sequence number in `id`, and no `event` line. An Event of the kind `gap` warns that some events are missing.", content: *stream}
   follow-reads:
     responses:
       "200": {description: "A stream of server-sent events without names or IDs. For each API path that you request, the stream sends the current response, and then a new response after every change. A heartbeat arrives about once a second.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
@@ -256,7 +257,7 @@ operations:
       "200": {description: "One JSON object per line, or one CEF record per line with format=cef.", content: {application/jsonl: *bytes, <<: *text}}
   put-config: &config
     requestBody:
-      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. The API masks secrets when it returns the configuration. To keep the stored secrets of a fence device, send the masked values back unchanged. If you change any setting of that device, you must send its real secrets."
+      description: "The configuration as YAML or JSON. It is parsed as YAML, regardless of the Content-Type. String fields also accept numbers, and null means not set.\n\nThe API returns secrets as `********`. For an unchanged fence device, you can send that placeholder back to keep the stored secret. For a device with any changed setting, you must send the real secrets."
       content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
   patch-config: *config
   validate-config: *config
@@ -343,14 +344,14 @@ descriptions:
     problems that do not make the configuration invalid. These include single points of failure for fencing, and DNS
     records whose target does not exist
   adminapi.HostView.Evidence: >-
-    how the host is known to be off. This proof allows Pacemaker to treat the host as fenced. Absent if the host is not
-    known to be off, or if it may have rejoined its cluster
+    how the fencing of the host was confirmed. Pacemaker relies on this value to treat the host as fenced. Absent if
+    fencing is not confirmed, or if the host may have rejoined its cluster
   adminapi.HostView.Fenced: >-
     true if a fence device or an operator has confirmed that the host is off. The value returns to false when the host
     is seen running again
   adminapi.HostView.Trust: >-
-    for each fence device, whether it reported the host's power state correctly. Devices that have not been verified yet
-    are omitted
+    the verification results of the host's fence devices. Each entry shows whether a device has reported the host's
+    power state correctly. Devices without a result are omitted
   adminapi.HostView.Warnings: >-
     single points of failure for fencing this host, and warnings from this witness's latest device check
   adminapi.Overview.RoundTrips: >-
@@ -360,15 +361,15 @@ descriptions:
     the shortest round-trip time (in seconds) between each pair of witnesses during the last 30 seconds. The outer key
     is the source witness, and the inner key is the destination witness
   adminapi.ServiceSummary.LastDrill: >-
-    the most recent drill. If that drill passed without measuring RTO or RPO, and an earlier drill has measurements, the
-    earlier drill is shown instead
+    the latest drill result. A drill that passed without measuring RTO or RPO does not replace an earlier result that
+    has measurements
   adminapi.SessionBody.CSRF: >-
     the CSRF token. A browser must send it in the Quorate-CSRF header of every request whose method is not GET
   adminapi.SessionBody.Permissions: >-
     for each permission that the user has, the clusters to which it applies, or * for all
   adminapi.StatusBody.Conditions: >-
-    the current problems, as in GET /v1/conditions. The list has at most 100 problems about clusters, hosts and DNS
-    names, and at most 100 other problems
+    the current problems, as in GET /v1/conditions. Problems with clusters, hosts and DNS names are limited to 100
+    entries in total. All other problems share another 100 entries
   adminapi.StatusBody.Forecasts: >-
     the failover forecasts for the ten running clusters with the weakest protection. Each forecast covers three
     scenarios: the primary's host fails, that host fails together with its BMC, or the whole site fails. For all
@@ -382,15 +383,15 @@ descriptions:
   api.AccessBody.AccessControlDisabled: >-
     true if no user or service account exists. Any client on an unencrypted port then has all permissions
   api.AccessBody.UnenforcedClusters: >-
-    the clusters that were already running when access control was enabled and are still exempt from it. Their clients
-    need no credentials on unencrypted ports
+    the clusters for which access control is not enforced yet. They were already running when access control was
+    enabled. Their clients need no credentials on unencrypted ports
   api.Alert.Notification: >-
     the sequence number of the alert's latest notification. It increases whenever receivers are notified of a change
   api.Alert.NotificationType: >-
     the type of the latest notification
   api.ApprovalRequest.By: >-
-    the user who approves or denies the request. This user must not be the author of the request. If the caller is
-    authenticated, the caller's own name is recorded instead of this value
+    the name of the user who approves or denies the request. For an authenticated caller, the account name is recorded
+    instead. Users cannot approve their own requests
   api.CertRequest.Kind: >-
     the kind of certificate to issue. The default, `principal`, is for a user or service account. The value `qdevice` is
     for the nodes of a corosync cluster
@@ -403,44 +404,42 @@ descriptions:
     the witnesses that are expected to run the checks. A missing result means that the witness is unreachable or has not
     run the check yet
   api.Condition.Causes: >-
-    other problems that may have caused this problem, root cause first. While any listed cause is active, Quorate raises
-    no separate alert for this problem. Instead, the alert for the first active cause mentions this problem
+    the possible causes of this problem, root cause first. If any of them is active, this problem gets no alert of its
+    own. It is added to the alert of the first active cause in this list
   api.DrillTrend.Sparkline: >-
     a text chart of the last 24 drill results, scaled from 0 to the worst result. An `x` marks a drill that did not
     pass, a `?` marks a drill that was not measured, and a dot marks a drill that did not run
   api.ExecutionBody.Execution: >-
-    the execution (one run of a recovery plan). In a dry run, the execution has no ID, has the state `pending`, and
-    contains the results of its initial checks
+    one run of a recovery plan. A dry run returns a preview with the results of the initial checks. The preview has no
+    ID, and its state is `pending`
   api.ExecutionBody.PreviousDurations: >-
     the durations of the plan's last three executions in seconds, newest first. They exclude the time spent waiting for
     operators. Only a dry run returns this field
   api.ExecutionBody.Queued: >-
-    true if the abort is queued until the witnesses have elected a Raft leader. If the plan has paused client traffic,
-    this witness resumes that traffic without waiting for the election
+    true if the abort must wait, because the witnesses have no Raft leader. It takes effect after a leader is elected.
+    Clients do not have to wait for that: this witness already resumes any traffic that the plan has paused
   api.FailsafeReport.Active: >-
-    true if the primary is running in failsafe mode. Its lease renewal is then overdue, but it keeps running because the
-    standbys have promised not to take over. Only the primary sends this field
+    true if the primary is running in failsafe mode. This means that it could not renew its lease in time, but keeps
+    running with the consent of all standbys. Only the primary sends this field
   api.FailsafeReport.Port: >-
     the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode
   api.FailsafeReport.Remaining: >-
-    the maximum number of seconds that the primary may still run in failsafe mode. In this mode, the primary runs only
-    while each standby keeps sending it a time-limited promise not to take over. A standby sends this field after it has
-    stopped sending these promises. The value is the time until the standby's last promise expires, plus the time that
-    the primary needs to stop
+    how many more seconds the primary may keep running in failsafe mode, at most. In that mode, the primary needs a
+    time-limited permission from every standby. A standby sends this field after it stops renewing its permission. The
+    value is the time left on that permission, plus the time that the primary needs to stop
   api.FailsafeReport.Stopped: >-
-    confirms that this standby no longer helps the primary keep running in failsafe mode. The witnesses request this by
-    setting `failsafe.stop` in a lease response. After the standby has complied, set this field to `failsafe.generation`
-    from that response
+    the standby's acknowledgment of `failsafe.stop` in a lease response. The standby must first stop renewing its
+    permission for the primary to run in failsafe mode. It then copies `failsafe.generation` from that response into
+    this field
   api.FailsafeResponse.Key: >-
-    the secret with which a standby authenticates the primary's failsafe requests. If this field is absent, the standby
-    must reject those requests
+    the secret that authenticates the primary to this standby. In failsafe mode, the primary asks each standby for
+    permission to keep running. If this field is absent, the standby must refuse
   api.FailsafeResponse.Peers: >-
-    the standbys that the primary must contact in failsafe mode. The primary may keep running without the witnesses only
-    while all of these standbys promise not to take over. Only the primary receives this field
+    the standbys that the primary must contact in failsafe mode. Without the witnesses, the primary may keep running
+    only while it has permission from all of these standbys. Only the primary receives this field
   api.FailsafeResponse.Stop: >-
-    true if the primary's lease has expired, and the standby must stop supporting the primary. In failsafe mode, a
-    standby keeps the primary running by repeatedly promising not to take over. The standby must now stop making these
-    promises, and then send the field `stopped` as confirmation
+    true if the primary's lease has expired. The standby must then stop renewing its permission for the primary to run
+    in failsafe mode. Afterwards, it must acknowledge this in the field `failsafe.stopped` of its report
   api.FencePathView.Status: >-
     the status of the host's fence device. The value `passive` means that the device is a manual procedure or a
     watchdog, so the witnesses cannot operate it. The value `wrong` means that the device reported the host as off while
@@ -449,31 +448,31 @@ descriptions:
     the name of the person who makes the request. A service account can set this field to the user on whose behalf it
     acts. For an authenticated user, the field is ignored, and the user's own name is recorded
   api.FenceRequest.Failover: >-
-    the primary that should be replaced by a replica. Set this field if the power-off is meant to trigger a failover.
-    The request is then refused if the host does not run this primary, if the host also runs another primary, or if no
-    replica can be promoted
+    set this field if the power-off is meant to trigger a failover. It identifies the primary to replace. The host must
+    run this primary and no other, and a replica must be eligible for promotion. Otherwise, the request is refused
   api.FenceRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
-    Only the keys of the latest 500 requests are stored
+    an idempotency key, which makes the request safe to retry. Requests for the same cluster count as one request if
+    they have the same key, even if they come from different clients. Only the last 500 requests are checked for this
+    key
   api.FenceRequest.Requester: >-
-    the cluster node on whose behalf a service account sends the request. Give a host name, an address or a member name.
-    The request is refused if that node is on the losing side of a network partition
+    the cluster node that asks for the fencing, as a host name, an address or a member name. A service account sets this
+    field when it acts for a node. The request is refused if that node is on the losing side of a network partition
   api.FenceRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.LastDrill.Result: >-
     the result of the drill. The value `passed` means that the RTO and RPO were measured, and that they met the
     objectives in effect at the time of the drill
   api.LeaseRequest.BootID: >-
-    the boot ID of the caller's machine, used to detect a reboot. After a reboot, the client must wait for its old
-    session to expire, release that session, and start a new one
+    the boot ID of the caller's machine, used to detect a reboot. A session cannot be renewed after a reboot. The client
+    must wait until the old session expires, send a release request for it, and then start a new session
   api.LeaseRequest.MachineID: >-
     identifies the caller's machine across reboots. A session accepts calls only from the machine that started it
   api.LeaseRequest.Session: >-
     a random session ID that identifies one run of the client process. Keep it secret and store it on disk, because it
     is required to release the lease
   api.LeaseRequest.Uptime: >-
-    the uptime of the caller's machine in seconds. If a call reports a lower uptime than the session's previous call, it
-    has arrived out of order and is refused
+    the uptime of the caller's machine in seconds. It must not decrease within a session. The witnesses treat a call
+    with a lower uptime as outdated, and refuse it
   api.LeaseResponse.Action: >-
     what the client must do. If the value is `serve`, run as the primary. If it is `release`, stop accepting writes and
     then release the lease. If it is `follow`, replicate from the lease holder. If it is `acquire`, try to acquire the
@@ -482,12 +481,13 @@ descriptions:
     the replication position at which the current primary was promoted. Any writes that a former primary made after this
     position are lost
   api.LeaseResponse.NextCallIn: >-
-    the seconds to wait between sending this call and sending the next call; at most a third of `ttl`
+    when to call again, in seconds. Count from the moment that you sent the request. The value is at most a third of
+    `ttl`
   api.MemberReport.ApplyLag: >-
     the member's approximate delay in applying replicated changes, in seconds, rounded down. Any value above 0 blocks a
     switchover to this member, so omit this field if the delay is small
   api.MemberReport.CurrentHistory: >-
-    the member's current replication ID, which is one of the IDs in `position`. Set this field if the service uses one
+    the member's current replication ID. It must be a key of the `position` map. Set this field if the service uses one
     ID at a time, as Redis does. Omit it if the service uses several independent IDs, such as GTID domains
   api.MemberReport.Failure: >-
     the failure that made the primary step down. Send this field only when you release the lease, and omit it if the
@@ -499,13 +499,13 @@ descriptions:
     a description of the writes that this former primary has and the new primary lacks. The witnesses record the
     description as an event
   api.MemberReport.MayBePrimary: >-
-    true if the member might be accepting writes without holding the lease. In a new cluster in which no member has held
-    the lease yet, the value true prevents split-brain by keeping all other members from becoming the primary
+    true if the member might be accepting writes without holding the lease. This prevents split-brain in a new cluster:
+    no other member becomes the first primary while this field is true
   api.MemberReport.Mode: >-
-    the primary's replication mode. Omit this field for asynchronous replication. The value `sync` means that every
-    acknowledged write is also on a replica. The value `alone` means that a normally synchronous primary commits without
-    waiting for a replica. Replicas may then lack writes, so none may be promoted. Before the primary stops waiting for
-    replicas, it must report `alone` and receive the witnesses' confirmation
+    the primary's replication mode. Omit this field for asynchronous replication. With `sync`, every acknowledged write
+    is also on a replica. With `alone`, a synchronous primary has stopped waiting for its replicas. This blocks
+    failover, because the replicas may lack writes. The primary must report `alone` and receive the witnesses'
+    confirmation before it stops waiting
   api.MemberReport.Position: >-
     the replication position of the member, with one offset for each GTID domain or replication ID. It includes data
     that the member has received but not yet applied. Omit this field for a service without data
@@ -518,8 +518,8 @@ descriptions:
     the sequence number of this status report within the client's session. The witnesses use it to ignore reports that
     arrive out of order. You must increase it whenever `mode` changes
   api.MemberReport.StartsReadOnly: >-
-    true if, after a boot, the service accepts no writes until it acquires the lease. The witnesses power the host on
-    automatically only if this field is true
+    true if the service starts read-only after a boot, and stays read-only until it acquires the lease. If this field is
+    false, the witnesses never power the host on automatically
   api.MemberReport.Unchecked: >-
     the reason why the lease client cannot check the health of the running primary. Setting this field never causes a
     failover
@@ -527,8 +527,8 @@ descriptions:
     the members whose service (such as the database) is unreachable from the primary. A switchover to one of these
     members is refused, but a failover to one of them is allowed
   api.MemberReport.Unreplicated: >-
-    the reason why the replicas may lack some of the primary's writes, even if they appear up to date. While this field
-    is set, no replica is promoted
+    set this field if replicas that appear up to date may still lack some of the primary's writes. The value gives the
+    reason. While this field is set, no replica is promoted
   api.MemberReport.WritesBlocked: >-
     the reason why the primary accepts no writes. This field changes the cluster's health status, but does not cause a
     failover. Set it only for problems that a failover would not fix
@@ -540,17 +540,19 @@ descriptions:
     seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader
     reports values above 0
   api.ReleaseRequest.Epoch: >-
-    the epoch (promotion number) of the lease to release. To release whichever lease the session has, omit this field
-    and set the field `leave` to true
+    the epoch (promotion number) of the lease to release. You can omit it if you send `leave: true`. That ends the
+    session and releases its lease, regardless of the epoch
   api.ReportNoteRequest.Kind: >-
     the kind of note. A note of the kind `done` records the result of an action item. A note of the kind `accepted`
     records that its author accepts the result of the report
-  api.RequestOutcome.Effect: >-
-    what the request has changed so far. The value `none` means that nothing was changed and nothing will be changed.
-    The value `pending` means that no command has been sent to a device yet, so the request can still be canceled. The
-    value `started` means that the request has started and its result is not known yet. The value `done` means that the
-    request succeeded. The value `unknown` means that the request may have changed something, or may still start before
-    the time in the field `deadline`. The field `effect` is absent if the request was not evaluated
+  api.RequestOutcome.Effect: |-
+    what the request has changed so far. Absent if the witness did not process the request.
+
+    - `none`: Nothing was changed, and nothing will be.
+    - `pending`: No command has been sent to a device yet. You can still cancel the request.
+    - `started`: The request is running, and its result is not known yet.
+    - `done`: The request succeeded.
+    - `unknown`: The request may have changed something. It may also still start, until its `deadline`.
   api.RequestView.Effect: >-
     what the request has changed so far. For the values, see the field `effect` in the response to POST /v1/fences
   api.RoundTrip.RTT: >-
@@ -562,30 +564,35 @@ descriptions:
   api.SettingsRequest.Settings: >-
     the settings to change; omitted settings keep their values, and an empty string restores the default
   api.StartExecutionRequest.Hash: >-
-    the hash that a dry run returned. Send it to make sure that you run what you previewed. The execution is then
-    refused if the plan, the current primaries or the targets have changed since that dry run
+    the hash that a dry run returned. Send it to make sure that you run what you previewed. The witnesses refuse to
+    start if the plan, the current primaries or their destinations have changed since the dry run
   api.StartExecutionRequest.Mode: >-
-    how the plan moves the primaries. With `failover`, the plan powers off the current primaries, and writes that have
-    not reached a replica are lost. A primary is not powered off if it is already at the destination (the site or member
-    in the field `to`)
+    how the plan moves the primaries. With `planned`, they step down gracefully. With `failover`, they are powered off,
+    and writes that have not reached a replica are lost. A primary that is already at the destination is not powered off
   api.StepApprovalRequest.By: >-
-    the user who approves or denies the step. This user must not be the one who started the plan. If the caller is
-    authenticated, the caller's own name is recorded instead of this value
+    the name of the user who approves or denies the step. For an authenticated caller, the account name is recorded
+    instead. Users cannot approve a step of a plan that they started
   api.SwitchoverRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
-    Only the keys of the latest 500 requests are stored
+    an idempotency key, which makes the request safe to retry. Requests for the same cluster count as one request if
+    they have the same key, even if they come from different clients. Only the last 500 requests are checked for this
+    key
   api.SwitchoverRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.ZoneKey.Signs: >-
     what the key signs. The value `keys` means that it is a key signing key (KSK). The value `records` means a zone
     signing key (ZSK), and `everything` means a combined signing key
-  api.ZoneKey.Stage: >-
-    the stage of the key in its life cycle. The value `ending` means that DNSSEC is being disabled for the zone, and
-    that the parent zone must still delete its DS record. The value `idle` means that the key belongs to a zone that is
-    no longer configured
+  api.ZoneKey.Stage: |-
+    the stage of the key in its life cycle.
+
+    - `incoming`: The key is published, but not all resolvers know it yet.
+    - `ready`: Add the key's DS record to the parent zone now.
+    - `active`: The key is in use.
+    - `leaving`: The key stays published until resolvers no longer need it.
+    - `ending`: DNSSEC is being disabled. Delete the DS record from the parent zone.
+    - `idle`: The key's zone is no longer configured.
   api.ZoneKeyRequest.DSPublished: >-
-    set this field to true to confirm that the parent zone has published the DS record of the newest key. A request that
-    sets neither `ds_published` nor `disable` generates a new key
+    true to confirm that the parent zone has published the DS record of the newest key. To generate a new key instead,
+    omit both `ds_published` and `disable`
   api.ZoneKeyRequest.Disable: >-
     the step to take in disabling DNSSEC for the zone. The value `start` begins the procedure. The value `ds-withdrawn`
     confirms that the parent zone no longer has a DS record for the zone. The value `cancel` cancels the procedure and
@@ -596,28 +603,36 @@ descriptions:
     the member that is assumed to fail in this forecast. For a corosync cluster, this is the node whose failure would
     have the greatest impact
   forecast.Forecast.MeasuredFailovers: >-
-    the number of past failovers on which the estimated failover time is based. Absent if the estimate is calculated
-    from the settings instead
-  forecast.Forecast.Outcome: >-
-    the predicted outcome. The value `failover` means that a replica would be promoted automatically, and `down` means
-    that no replica would be promoted automatically. The value `in-progress` means that a failover or switchover is
-    running. The value `already-down` means that the cluster is down and needs an operator
+    how many past failovers were used to estimate the failover time. Absent if the estimate comes from the settings
+    instead
+  forecast.Forecast.Outcome: |-
+    the predicted outcome of the failure.
+
+    - `failover`: A replica would be promoted automatically.
+    - `down`: No replica would be promoted automatically.
+    - `in-progress`: A failover or switchover is running now.
+    - `already-down`: The cluster is down now, and needs an operator.
+    - `unknown`: The outcome cannot be predicted.
   forecast.Scenario.ID: >-
     the failure scenario. The value `host` means that the primary's host fails. The value `host-and-bmc` means that this
     host and its BMC fail together. The value `site` means that the primary's site fails, including all hosts, fence
     devices and witnesses at that site
   forecast.Scenario.MeasuredFailovers: >-
-    the number of past failovers on which the estimated failover time is based. Absent if the estimate is calculated
-    from the settings instead
+    how many past failovers were used to estimate the failover time. Absent if the estimate comes from the settings
+    instead
   forecast.Scenario.Outcome: >-
     whether the failover needs an operator. The value is `unknown` if sites are not configured, or while a failover or
     switchover is running
   health.Health.Status: >-
     the health status, which reports how well the cluster is currently protected against failures
-  health.ScenarioOutcomes.Host: >-
-    how the cluster would fail over if the primary's host failed, such as `automatic` or `manual`. The value `untested`
-    means that failover is automatic, but relies on an untested fence device. The value `assumed` means that failover is
-    automatic, but risks split-brain, because nothing confirms that the old primary has stopped
+  health.ScenarioOutcomes.Host: |-
+    how the cluster would fail over if the primary's host failed.
+
+    - `automatic`: Failover needs no operator.
+    - `untested`: Failover is automatic, but relies on an untested fence device.
+    - `assumed`: Failover is automatic, but risks split-brain. Nothing confirms that the old primary has stopped.
+    - `manual`: Failover needs an operator.
+    - `unknown`: The outcome cannot be predicted.
   hw.Disk.MinLifetimeYears: >-
     estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage
   hw.Report.SecureBoot: >-
@@ -626,11 +641,14 @@ descriptions:
     the events of the cluster and its hosts during the failover or switchover, oldest first. To merge these events and
     the phases into one timeline, sort both by their `index` field (the Raft log index)
   timeline.TransitionDetail.Rules: >-
-    the rules that the witnesses evaluated for their last decision in this failover or switchover. Empty if the
-    witnesses made no decision. The rules are kept only for the last 10 failovers and switchovers of a cluster
+    the rules behind the witnesses' last decision. Empty if they made no decision during this failover or switchover.
+    The rules are kept only for a cluster's last 10 failovers and switchovers
   topology.SinglePoint.Clusters: >-
-    up to 20 clusters that are affected, directly or through a dependency, if this component fails. If the witnesses
-    would lose their quorum, every cluster is affected, and the clusters are not listed
-  topology.SinglePoint.Stops: >-
-    the effect if this component fails. The value `decisions` means that the witnesses lose quorum. The value `service`
-    means that a cluster loses all its members. The value `fencing` means that a host cannot be fenced
+    the clusters that a failure of this component would affect, directly or through a dependency. At most 20 are listed.
+    The list is empty if the witnesses would lose quorum, because that affects every cluster
+  topology.SinglePoint.Stops: |-
+    what stops working if this component fails.
+
+    - `decisions`: The witnesses lose quorum, so they cannot decide on failovers.
+    - `service`: A cluster loses all its members.
+    - `fencing`: A host cannot be fenced.

@@ -77,8 +77,8 @@ func (a *API) buildZoneKeyCommand(ctx context.Context, in *zoneKeyInput) (entry.
 			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
 		return nil, errorf(entry.CodeConflict,
-			"there is no DS record to confirm for zone %s, because no new DNSSEC key is pending. Check `witnessctl "+
-				"dns key list`", strings.TrimSuffix(in.Zone, "."))
+			"zone %s has no DNSSEC key that is waiting for a DS record. There is nothing to confirm. "+
+				"To see the keys, run `witnessctl dns key list`", strings.TrimSuffix(in.Zone, "."))
 	}
 	stage := map[string]string{
 		"":             zone.KeyActive,

@@ -111,7 +111,7 @@ func (a *API) writeAuditExport(w http.ResponseWriter, r *http.Request, since, un
 	case err == nil:
 	case out.hasWritten:
 		if ctx.Err() == nil {
-			a.log.Error("an export of the audit log failed before it was complete", "err", err)
+			a.log.Error("an export of the audit log is incomplete", "err", err)
 		}
 		panic(http.ErrAbortHandler)
 	default:

@@ -242,8 +242,8 @@ func (a *API) startExecution(
 	case refused != nil:
 		return nil, refused
 	case req.Hash != "" && req.Hash != e.Hash:
-		return nil, errorf(entry.CodeConflict, "nothing was started, because the dry run is out of date. "+
-			"The plan, a current primary or a member to be promoted has changed since the dry run. Repeat the dry run")
+		return nil, errorf(entry.CodeConflict, "nothing was started, because the dry run is out of date. Either the "+
+			"plan has changed, or a cluster now has a different primary or failover target. Repeat the dry run")
 	}
 	// The state machine rejects the command if it reaches the Raft log much later than this time.
 	// The value is at least 1, because 0 would disable that check.

@@ -120,9 +120,9 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskOutcomeRes
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || !isAgentsStep:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeNotFound,
-			"the step result was rejected, because this agent was not asked to run the step. "+
-				"The result was for execution %d, step %q, cluster %s. It came from the agent on %q",
-			in.Execution, textutil.TruncateName(in.Step), in.Cluster, result.Host)
+			"the step result was rejected. The agent on host %q was not asked to run the step %q for cluster %s in "+
+				"execution %d",
+			result.Host, textutil.TruncateName(in.Step), in.Cluster, in.Execution)
 	case result.From != "" && c.Spec.Member(result.From) == nil:
 		return api.TaskOutcomeResponse{}, errorf(entry.CodeInvalid,
 			"the field `from` is invalid, because %q is not a member of cluster %s", result.From, in.Cluster)

@@ -87,8 +87,8 @@ var problems = map[entry.Code]struct {
 	entry.CodeUnconfirmed: {
 		http.StatusFailedDependency,
 		"The result is unconfirmed",
-		"The power action was not confirmed, so assume that the host is still running. " +
-			"Check the host before you try again.",
+		"The host's power state is unknown, so assume that the host is still running. Check the host before you try " +
+			"again.",
 	},
 	entry.CodeInDoubt: {
 		http.StatusFailedDependency,
@@ -120,7 +120,7 @@ type Error struct {
 	api.Meta
 	api.RequestOutcome
 	Code    entry.Code       `json:"code" doc:"code that identifies the kind of error" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
-	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. To override the rule, if it allows that, repeat the request with this ID in the 'override' field"`
+	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. Some rules can be overridden. To do so, repeat the request with this ID in the 'override' field"`
 	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
 	Explain string           `json:"explain,omitempty" doc:"command that you can run to see why the request was rejected"`
 	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`

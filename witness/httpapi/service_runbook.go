@@ -91,9 +91,9 @@ func (a *API) signOffRunbook(ctx context.Context, in *signOffInput) (api.CommitR
 		return api.CommitResponse{}, err
 	}
 	if in.Body.Revision != runbook.RevisionOf(content) {
-		return api.CommitResponse{}, errorf(entry.CodeConflict, "the runbook was not signed off, because %q is not "+
-			"its current revision. Run `witnessctl service runbook %s`, review the changes, and then run the command "+
-			"shown in the runbook's Sign-off section", in.Body.Revision, spec.Name)
+		return api.CommitResponse{}, errorf(entry.CodeConflict, "the runbook was not signed off, because revision %q "+
+			"is not the current one. Review the current runbook with `witnessctl service runbook %s`. Then run the "+
+			"command in its Sign-off section", in.Body.Revision, spec.Name)
 	}
 	command := signoff.Sign{Service: spec.Name, Revision: in.Body.Revision}
 	command.Who, _ = resolveAttribution(ctx, in.Body.By, in.Body.Reason)

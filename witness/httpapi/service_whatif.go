@@ -65,8 +65,12 @@ func findComponents(texts []string, known []service.Component) ([]service.Compon
 		return components, nil
 	}
 	slices.Sort(alternatives)
-	return nil, errorf(entry.CodeNotFound, "cannot simulate the failure of an unknown component. "+
-		"Not configured, or not visible to you: %s. Available components of the same kind: %s",
-		textutil.JoinFirst(unknown, 10),
+	pronoun := "it"
+	if len(unknown) > 1 {
+		pronoun = "them"
+	}
+	return nil, errorf(entry.CodeNotFound, "cannot simulate the failure of an unknown component. %s %s not "+
+		"configured, or you have no permission to view %s. Available components of the same kind: %s",
+		textutil.JoinFirst(unknown, 10), textutil.IsOrAre(len(unknown)), pronoun,
 		textutil.OrDefault(textutil.JoinFirst(slices.Compact(alternatives), 20), "none"))
 }

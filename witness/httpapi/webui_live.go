@@ -60,9 +60,8 @@ func (a *API) streamLiveReads(ctx context.Context, in *liveInput) (*huma.StreamR
 	}
 	if len(errs) > 0 {
 		return nil, errorf(entry.CodeInvalid,
-			"cannot stream a path in the `read` parameter. "+
-				"Each path must be a GET endpoint that returns an ETag header, "+
-				"and must not use the query parameters `index`, `wait` or `consistent`. Rejected paths: %s",
+			"the `read` parameter is invalid. These paths cannot be streamed: %s. Use only GET endpoints that return "+
+				"an ETag header. Leave out the query parameters `index`, `wait` and `consistent`",
 			strings.Join(errs, ", "))
 	}
 	return a.newStreamResponse(ctx, func(w http.ResponseWriter, r *http.Request) {

@@ -122,8 +122,8 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsRequest) (*hw.
 		return nil, &entry.Error{
 			Code: entry.CodeRefused,
 			Rule: "settings.spare",
-			Msg: "this change could disconnect " + n.Name + " while " + unhealthy +
-				" is down or unhealthy. The witnesses could then lose quorum. Wait for " + unhealthy +
+			Msg: "witness " + unhealthy + " is down or unhealthy. This change could disconnect " + n.Name +
+				" too, and the witnesses could then lose quorum. Wait for " + unhealthy +
 				" to recover, or use --force",
 		}
 	}

@@ -126,7 +126,7 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 		return fmt.Errorf("unexpected content in the etcd data (%w)", err)
 	}
 	if snap.Format != snapshotFormat {
-		return fmt.Errorf("the etcd data has format %d, but this Quorate version reads only format %d. "+
+		return fmt.Errorf("the saved etcd keys have format %d, but this Quorate version reads only format %d. "+
 			"Run the Quorate version that wrote the data",
 			snap.Format, snapshotFormat)
 	}

@@ -204,8 +204,8 @@ func renewalObservation(clusterName string, sinceRenewal, limit time.Duration) h
 func (c *Core) abandonOverdueActions(v witness.View) (out []entry.Command) {
 	for _, a := range witness.AbandonedActions(v) {
 		out = append(out,
-			c.unknownResult(a, "the witness that was assigned to the power action did not report a result in time. "+
-				"The host's power state is unknown. The action is no longer needed and will not be retried"))
+			c.unknownResult(a, "the responsible witness did not report a result in time. The host's power state is "+
+				"unknown. Quorate will not retry, because the reason for the action no longer applies"))
 	}
 	return out
 }
@@ -263,8 +263,8 @@ func (c *Core) AdmitAction(s *witness.State, a *cluster.Action) (execute bool, i
 		return false, nil
 	}
 	if err := s.CheckActionMayStart(s.Action(a.ID)); err != nil {
-		result := c.unknownResult(a, "the action was canceled. Reason: "+err.Error()+
-			". An earlier attempt may already have sent the power command")
+		result := c.unknownResult(a, "the action was canceled, but an earlier attempt may already have sent "+
+			"the power command. Reason for canceling: "+err.Error())
 		return false, &result
 	}
 	return true, nil

@@ -139,8 +139,8 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 		}
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
-	l.Log.Warn("the Raft leader could not commit a change to the Raft log. "+
-		"It will try again if the change is still needed. If this warning keeps appearing, run `witnessctl doctor`",
+	l.Log.Warn("an automatic update was not confirmed. The Raft leader will retry it if it is still needed. "+
+		"If this warning keeps appearing, run `witnessctl doctor`",
 		"about", about,
 		"command", witness.CommandName(cmd), "err", err)
 	return false

@@ -7,9 +7,8 @@ var changeEffects = map[string]string{
 	"+sites":       "hosts and witnesses can be assigned to this site",
 	"-sites":       "hosts and witnesses can no longer be assigned to this site",
 	"sites.region": "`region` is for information only and changes no behavior",
-	"sites.jurisdiction": "the jurisdiction is used for data residency rules. It also affects DNS pools with " +
-		"`routing_policy: network`. If a client's site has no healthy server, such a pool prefers another site in " +
-		"the same jurisdiction",
+	"sites.jurisdiction": "data residency rules use the jurisdiction. DNS pools with `routing_policy: network` use " +
+		"it too. They prefer a site in the same jurisdiction when the client's own site has no healthy server",
 	"sites.egress_price": "this price per GiB is used only to show the cost of replication traffic from this site",
 	"sites.networks": "in DNS pools that route by network, " +
 		"clients in these networks are sent to the targets near this site",
@@ -64,8 +63,8 @@ var changeEffects = map[string]string{
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
-	"clusters.max_stale": "a witness without a quorum keeps reporting the last known primary for at most this long. " +
-		"This applies to DNS clients and load balancers",
+	"clusters.max_stale": "after a witness loses quorum, it still directs DNS clients and load balancers to the last " +
+		"known primary. It stops after this time",
 	"clusters.tier": "the tier sets the approval policy, RTO, RPO and permitted roles of the cluster",
 	"clusters.approval": "`approval` controls which requests for the cluster need approval from a " +
 		"second user",
@@ -87,10 +86,9 @@ var changeEffects = map[string]string{
 	"clusters.ttl": "the primary's lease lasts this long without a renewal. A running member keeps the previous " +
 		"`ttl` until it registers with the witnesses again, for example when its agent restarts",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
-	"clusters.self_fencing": "this setting controls how a failed primary must stop itself. The default, `watchdog`, " +
-		"requires a hardware watchdog. The value `software` trusts witness-agent to stop the primary without a " +
-		"watchdog, which risks split-brain. If the cluster has `fencing: self`, only members that can stop " +
-		"themselves in the required way are promoted",
+	"clusters.self_fencing": "this setting controls how a failed primary stops itself. The default, `watchdog`, " +
+		"requires a hardware watchdog. The value `software` relies on witness-agent alone, which risks split-brain. " +
+		"With `fencing: self`, a member must meet this requirement to be promoted",
 	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +
 		"same host",
@@ -99,8 +97,8 @@ var changeEffects = map[string]string{
 	"clusters.max_lag":         "a replica is not promoted if its replication lag is higher than this",
 	"clusters.srv_service":     "the names of the cluster's SRV records change",
 	"clusters.sentinel_name":   "Sentinel clients find the cluster only under the new master name",
-	"clusters.service_addresses": "the witnesses announce a service address to the routers if it has `method: bgp`. " +
-		"If the address has `method: vip`, you must also configure it in agent.yaml",
+	"clusters.service_addresses": "with `method: bgp`, the witnesses announce the address to the routers. With " +
+		"`method: vip`, you must also configure the address in agent.yaml",
 	"clusters.depends_on": "in a recovery plan, the clusters in `depends_on` switch over or fail over before this " +
 		"cluster does",
 	"clusters.drift": "this setting controls the alerts about configuration differences between the members. " +
@@ -114,8 +112,8 @@ var changeEffects = map[string]string{
 	"clusters.members.port": "SRV records and health checks use the new port",
 	"clusters.members.node_id": "`node_id` must match `nodeid` in corosync.conf, " +
 		"or the node does not get the quorum device's vote",
-	"clusters.members.dns_records": "these records are served under the primary's DNS name while this member is the " +
-		"primary. While it is a replica, they are served under the replicas' DNS name",
+	"clusters.members.dns_records": "these records follow the member's role. They appear under the primary's DNS " +
+		"name or under the replicas' DNS name",
 
 	"+tiers":                 "clusters can be assigned to this tier",
 	"-tiers":                 "the tier is removed, so clusters can no longer be assigned to it",

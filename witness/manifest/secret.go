@@ -123,8 +123,8 @@ func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.
 		if entry.IsSealed(value) {
 			errs = append(errs, host.ValidationError{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, key),
-				Msg: fmt.Sprintf("the value of `%s` looks like a secret that Quorate has already encrypted. "+
-					"Either enter the unencrypted secret, or keep the current secret by entering the placeholder %s",
+				Msg: fmt.Sprintf("the value of `%s` looks like a secret that Quorate has already encrypted. Enter "+
+					"the unencrypted secret. To keep the stored secret instead, enter %s",
 					key, SecretMask),
 			})
 			continue
@@ -133,9 +133,8 @@ func (s secretOwner) restoreSecrets(old secretOwner) (map[string]string, []host.
 			if old.settings[key] == "" || !hasSameDestination(old, s) {
 				errs = append(errs, host.ValidationError{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, key),
-					Msg: fmt.Sprintf("%s needs the real value of `%s` instead of the placeholder %s. "+
-						"The placeholder works only if a secret is already stored "+
-						"and the non-secret settings are unchanged",
+					Msg: fmt.Sprintf("%s needs the real value of `%s` instead of the placeholder %s. Either no "+
+						"secret is stored yet, or you changed another of its settings",
 						s.label, key, SecretMask),
 				})
 				continue

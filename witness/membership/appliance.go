@@ -69,9 +69,9 @@ func (tx Tx) applySettingsChange(c ApplianceSettingsChange) {
 	isOtherTrialActive := trial != nil && trial.Node != c.Node && tx.State.Now < trial.Until
 	switch {
 	case c.RiskDuration > 0 && isOtherTrialActive:
-		tx.Err = entry.Refusedf("settings.spare", "cannot change the settings while witness %s is testing its own "+
-			"new settings. Each change can disconnect a witness, so two at once could cause a loss of quorum. "+
-			"Wait until the change on %[1]s is confirmed or reverted. That change is: %s", trial.Node, trial.Change)
+		tx.Err = entry.Refusedf("settings.spare", "witness %s has a settings change that is not confirmed yet. The "+
+			"change is: %s. A second change could disconnect two witnesses at once and cause a loss of quorum. Wait "+
+			"until the change on %[1]s is confirmed or reverted", trial.Node, trial.Change)
 		return
 	case c.RiskDuration > 0:
 		tx.State.RiskyChange = &RiskyChange{

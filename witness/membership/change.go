@@ -178,9 +178,8 @@ func (j *changeEvaluator) addCheckedStep(before QuorumStatus, transient bool, fo
 			after.Voters, MaxVoters)
 	case after.FailureTolerance == 0 && before.FailureTolerance > 0 && !transient:
 		j.recordViolation("witness.spare", true,
-			"after this change, a single witness failure would cause a loss of quorum. "+
-				"Currently, the quorum survives the failure of %d of the %d voting witnesses. "+
-				"Add a witness first, or use `witnessctl witness replace`",
+			"after this change, a single witness failure would cause a loss of quorum. At present, %d of the %d "+
+				"voting witnesses can fail safely. Add a witness first, or use `witnessctl witness replace`",
 			before.FailureTolerance, before.Voters)
 	}
 }
@@ -279,9 +278,8 @@ func (j *changeEvaluator) checkQuorumWithoutNewVoter(name string) error {
 	if down < 0 || quorum.Alive > (quorum.Voters+1)/2 {
 		return nil
 	}
-	return fmt.Errorf("%s is down, so the new witness %s cannot become a voter yet. "+
-		"If %[2]s became a voter now and then failed, the witnesses would lose their quorum. "+
-		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
+	return fmt.Errorf("witness %s is down. If %s became a voter now and then failed, the witnesses would lose their "+
+		"quorum. Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 
 // evaluateRemoveOrDemote simulates demoting a witness for OpDemote, and removing it for any other
@@ -345,8 +343,8 @@ func (j *changeEvaluator) evaluateNonMemberRemoval(name string) error {
 func (j *changeEvaluator) evaluateReplace(leader string) error {
 	change := j.change
 	if change.Name == change.Replacement {
-		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used. "+
-			"Otherwise, two witnesses could vote under one name if the old witness returns")
+		return entry.Errorf(entry.CodeInvalid, "the new witness cannot have the same name as the old one. If the old "+
+			"witness returned, both could vote under that name. Choose a name that was never used")
 	}
 	newWitness := j.findWitness(change.Replacement)
 	oldWitness := j.findWitness(change.Name)

@@ -40,9 +40,8 @@ func (v View) WitnessHealth() health.Health {
 		h.NextSteps = recoveryRemedies(unreachable, impaired)
 		return h
 	case spare == 0:
-		h := health.New("", health.CauseQuorumAtRisk, "", "%s: %s%s",
-			"one more witness failure would cause a loss of quorum", formatHealthyCount(alive, voters, impaired),
-			formatImpairments(impaired))
+		h := health.New("", health.CauseQuorumAtRisk, "", "%s, so one more failure would cause a loss of quorum%s",
+			formatHealthyCount(alive, voters, impaired), formatImpairments(impaired))
 		h.NextSteps = append(recoveryRemedies(unreachable, impaired), v.promotionRemedies()...)
 		if len(h.NextSteps) == 0 {
 			h.NextSteps = []api.Remedy{

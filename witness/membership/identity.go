@@ -477,15 +477,14 @@ func (c *Certificate) RenewalRemedies() []api.Remedy {
 		return []api.Remedy{
 			{
 				Text: "issue a new certificate for the nodes of cluster " + c.Name +
-					". Adopting the cluster again issues the certificate. " +
-					"You need a copy of corosync.conf from one of the nodes:",
+					". To do so, copy corosync.conf from one of the nodes and run:",
 				Command: "witnessctl cluster adopt --corosync corosync.conf",
 			},
 		}
 	}
 	return []api.Remedy{{
-		Text: "the witness automatically renews a certificate from the built-in CA. " +
-			"If you use your own CA, replace the certificate files and check them with this command:",
+		Text: "with the built-in CA, the witness renews its certificate automatically. With your own CA, replace the " +
+			"certificate files, and then check them:",
 		Host:    c.Name,
 		Command: "witnessd doctor",
 	}}

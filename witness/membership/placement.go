@@ -42,7 +42,10 @@ var dependencyAdvice = map[string]string{
 
 // resourceNouns has the noun that messages use for a kind of shared resource, if it differs from
 // the kind.
-var resourceNouns = map[string]string{"feed": "power feed", "identity": "identity provider"}
+var resourceNouns = map[string]string{"feed": "power feed"}
+
+// serviceNouns has the noun that messages use for each kind of service in dependencyAdvice.
+var serviceNouns = map[string]string{"dns": "DNS service", "identity": "identity provider", "ntp": "NTP service"}
 
 // RoundTrips holds measured round-trip times, indexed by the measuring witness and then its peer.
 type RoundTrips map[string]map[string]time.Duration
@@ -127,11 +130,14 @@ func sharedResourceRisks(kind string, groups map[string][]string, voters int, im
 		witnesses := strings.Join(names[:last], ", ") + " and " + names[last]
 		if advice := dependencyAdvice[kind]; advice != "" {
 			risk.Fatal = false // The witnesses keep their quorum without this service.
-			risk.Text = fmt.Sprintf("%s depend on the same service (%s). %s",
-				witnesses, resource, advice)
+			service := serviceNouns[kind]
+			if name != "" {
+				service += fmt.Sprintf(", %q", name)
+			}
+			risk.Text = fmt.Sprintf("%s depend on the same %s. %s", witnesses, service, advice)
 		} else if risk.Fatal {
-			risk.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, "+
-				"because only %d of %d witnesses %s left. Move one of these witnesses",
+			risk.Text = fmt.Sprintf("%s share %s. If it fails, only %d of %d witnesses %s left, and the quorum is "+
+				"lost. Move one of these witnesses elsewhere",
 				witnesses, resource, remaining, voters, textutil.IsOrAre(remaining))
 		} else {
 			risk.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left, which is still a quorum. "+
@@ -161,9 +167,9 @@ func latencyRisks(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) 
 				continue
 			case heartbeat > 0 && roundTrip*roundTripsPerHeartbeat > heartbeat:
 				risk.Kind = "slow"
-				risk.Text = fmt.Sprintf("a single lost packet between %s and %s could trigger a Raft leader election. "+
-					"The round trip takes %s, which is too long for the heartbeat timeout of %s. "+
-					"Set `timing.heartbeat` to %s or more on all witnesses",
+				risk.Text = fmt.Sprintf("the link between %s and %s is too slow for the heartbeat timeout. A round "+
+					"trip takes %s, and the timeout is %s. A single lost packet could trigger a Raft leader "+
+					"election. Set `timing.heartbeat` to %s or more on all witnesses",
 					a.Name, b.Name, roundTrip.Round(time.Millisecond), heartbeat,
 					(roundTripsPerHeartbeat*roundTrip).Round(100*time.Millisecond)+100*time.Millisecond)
 			case roundTrip < sameSiteRoundTrip && a.Site != b.Site:

@@ -148,8 +148,8 @@ func (tx Tx) applyNodeKey(c NodeKey) {
 	case known == c.PublicKey:
 	case known != "":
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"witness %s presented a different encryption key than before, so the key was refused. The witness has "+
-				"probably lost its data directory. If so, add the witness again under a new name",
+			"the public key of witness %s has changed, and the new key was refused. The witness has probably lost "+
+				"its data directory. If so, add the witness again under a new name",
 			c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.PublicKey)

@@ -31,12 +31,14 @@ var nestedCodes = map[string]string{
 		`started|superseded)|step\.failed`,
 	"execution.stale {{.change}}":      `change\.(member-recovered|new-primary|primary-failed)`,
 	"log.command-refused {{.command}}": `command\..*`,
-	"phase.promoted {{.promotion}}":    `cluster\.promoted`,
-	"request.stale {{.change}}":        `change\..*`,
-	"step.approved {{.approval}}":      `step\.approval`,
-	"step.event {{.event}}":            `step\.(approved|ended|needs-approval|started)`,
-	"witness.membership {{.change}}":   `witness\.(added|demoted|leader|moved|promoted|removed)`,
-	"witness.settings {{.step}}":       `witness\.settings-.*`,
+	"fencing.unconfirmed {{.doubt}}": `fencing\.(device-untested|device-untrusted|found-running|grade-not-accepted|` +
+		`new-lease|no-evidence|other-host)`,
+	"phase.promoted {{.promotion}}":  `cluster\.promoted`,
+	"request.stale {{.change}}":      `change\..*`,
+	"step.approved {{.approval}}":    `step\.approval`,
+	"step.event {{.event}}":          `step\.(approved|ended|needs-approval|started)`,
+	"witness.membership {{.change}}": `witness\.(added|demoted|leader|moved|promoted|removed)`,
+	"witness.settings {{.step}}":     `witness\.settings-.*`,
 
 	// These fields end with an operator's comment.
 	"access.cluster-closed {{.reason}}":    `log\.reason`,

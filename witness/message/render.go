@@ -62,9 +62,19 @@ var templateFuncs = template.FuncMap{
 	"domain":     func(name string) string { return strings.TrimSuffix(name, ".") },
 	"action":     ActionName,
 	"signal":     describeSignal,
+	"readings":   trimFencingVerdict,
 	"count":      func(n int64, noun string) string { return textutil.FormatCount(int(n), noun) },
 	"clock":      func(t time.Time) string { return t.Format("15:04:05 UTC") },
 	"date":       func(t time.Time) string { return t.Format("2006-01-02 15:04") },
+}
+
+// trimFencingVerdict removes the opening verdict, such as "db1 is confirmed off", from the result of
+// a power-off. A message that rejects the result would otherwise contradict itself.
+func trimFencingVerdict(result string) string {
+	if start := strings.Index(result, "Fencing level "); start >= 0 {
+		return result[start:]
+	}
+	return result
 }
 
 // joinWithAnd lists names for a sentence, as in "a, b and c".

@@ -15,6 +15,12 @@ func TestWitnessesAreListedAsInASentence(t *testing.T) {
 	}
 }
 
+func TestRejectedReportDoesNotClaimThatTheHostIsOff(t *testing.T) {
+	m := New("fencing.unconfirmed", "doubt", New("fencing.found-running", "host", "db2"),
+		"result", Text("db2 is confirmed off. Fencing level 1 (bmc) reported off 2 times in a row."))
+	must.Contain(t, m.String(), "as proof. The report was: Fencing level 1 (bmc) reported off")
+}
+
 func TestFencedPhaseStatesTheResultOnce(t *testing.T) {
 	for _, reason := range []string{"db2 is confirmed off. Level 1 reported off.", "Level 1 reported off."} {
 		m := New("phase.fenced", "host", "db2", "grade", "observed-off", "reason", Text(reason))

@@ -16,9 +16,9 @@ func NewClusterBackupCollector(
 		"oldest_timestamp_seconds": newGauge(
 			"Time at which the oldest restorable backup of the cluster finished, as a Unix timestamp.", "cluster"),
 		"retention": newGauge("Whether the backups cover the retention period that the cluster's tier requires. "+
-			"The series with the value 1 has the answer in its 'status' label: met, young (not met yet, but no "+
-			"backup has expired "+
-			"so far), expires-early (backups expire too soon), short (not met, cause unknown) or unknown. "+
+			"The value is 1 for the current status. The 'status' label is met, young (not met yet, but no "+
+			"backup has expired so far), "+
+			"expires-early (backups expire too soon), short (not met, cause unknown) or unknown. "+
 			"Absent if the tier requires no retention.", "cluster", "status"),
 		"restore_test_timestamp_seconds": newGauge(
 			"Start of the last successful restore drill of the cluster, as a Unix timestamp.", "cluster"),

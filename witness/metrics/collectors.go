@@ -57,8 +57,8 @@ func NewAuditCollector(
 // NewBackupCollector returns a collector for the age of the backups that this witness keeps.
 func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 	return newTableCollector("quorate_backup_", map[string]metric{
-		"last_success_timestamp_seconds": newGauge("Last time at which the newest backup on this witness was known " +
-			"to be up to date, as a Unix timestamp. 0 if there is no backup."),
+		"last_success_timestamp_seconds": newGauge("Last time that this witness wrote a backup or found its " +
+			"newest backup still up to date, as a Unix timestamp. 0 if there is no backup."),
 		"stale": newGauge(
 			"1 while the newest backup on this witness is older than the configuration allows.",
 		),
@@ -74,8 +74,7 @@ func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 func NewPortCollector(usage func() []connlimit.Usage, limiters map[string]*connlimit.Limiter) prometheus.Collector {
 	return newTableCollector("quorate_", map[string]metric{
 		"quota_used_ratio": newGauge("Quota usage for the resource in the 'resource' label, from 0 to 1 (exhausted). "+
-			"The metric shows the fullest quota, which can be a per-client quota or the quota for all clients "+
-			"together.",
+			"A resource can have per-client quotas and a total quota. The metric shows the highest usage among them.",
 			"port", "resource"),
 		"connections_unauthenticated": newGauge("Number of open connections whose client has not been identified.",
 			"port"),

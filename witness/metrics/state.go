@@ -20,8 +20,8 @@ var stateMetrics = map[string]metric{
 		"Health status of the witness cluster. The value is 0 if protected, 3 if unprotected (quorum is at risk) "+
 			"and 7 if down.", "status", "cause",
 	),
-	"witness_healthy": newGauge("1 if the witness named in the label responds to the scraped witness and can store "+
-		"the Raft log. If the value is 0, the cause label gives the reason.", "witness", "cause"),
+	"witness_healthy": newGauge("1 if the witness is reachable and can store the Raft log. Each witness reports its "+
+		"own view of all witnesses. If the value is 0, the cause label gives the reason.", "witness", "cause"),
 	"cluster_health": newGauge("Health status of the cluster. The values are 0 protected, 1 partial, 2 unfenced, 3 "+
 		"unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
 	"cluster_quota_used_ratio": newGauge(

@@ -277,11 +277,11 @@ func (tx Tx) checkOverride(p *Pool, req OverrideRequest) *entry.Error {
 	case req.State == entry.OverridePrepare && req.Target != "":
 		return entry.Errorf(entry.CodeInvalid,
 			"the override `prepare` does not accept a target, because it lowers the DNS TTL of a whole pool. "+
-				"Omit the target")
+				"Omit the target %q", req.Target)
 	case isHoldOrRelease && req.Target != "":
 		return entry.Errorf(entry.CodeInvalid,
 			"the overrides `hold` and `release` do not accept a target. "+
-				"They freeze and unfreeze the DNS responses of a whole pool. Omit the target")
+				"They freeze and unfreeze the DNS responses of a whole pool. Omit the target %q", req.Target)
 	case req.State == entry.OverrideRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold. `release` only ends an earlier `hold` "+
 			"override", p.Name)
@@ -298,8 +298,8 @@ func (tx Tx) checkOverride(p *Pool, req OverrideRequest) *entry.Error {
 		return entry.Errorf(entry.CodeExhausted,
 			"pool %s has reached the limit of %d overrides. Clear some overrides first", p.Name, len(p.Overrides))
 	case req.State == entry.OverrideUp && tx.State.IsTargetFenced(target):
-		return entry.Refusedf("pool.fenced", "cannot mark the target as up because its host %s is fenced. "+
-			"The target can be used again when the host is back on", target.Host)
+		return entry.Refusedf("pool.fenced", "cannot mark target %s as up because its host %s is fenced. "+
+			"The target can be used again when the host is back on", req.Target, target.Host)
 	case req.State != entry.OverrideDown || req.Force:
 		return nil
 	}

@@ -229,7 +229,7 @@ func choosePriority(v View, p *Pool, up []string) (priority int, reason string) 
 		}
 		if !slices.ContainsFunc(p.Targets, isStable) {
 			return current, fmt.Sprintf(
-				" (priority %d). A target with the preferred priority %d is healthy again, but failback waits until "+
+				" (priority %d). A target with the preferred priority %d is healthy again. DNS switches back once "+
 					"that target has been healthy for %s",
 				current, best, after,
 			)

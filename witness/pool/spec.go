@@ -229,9 +229,9 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	hasAddress := func(t TargetSpec) bool { return t.Host != "" || len(t.Addresses) > 0 }
 	if len(p.DNSPolicy.Fixed) > 0 && !slices.ContainsFunc(p.Targets, hasAddress) {
 		v.Add(at+".dns_policy.fixed", "pool %q cannot use `dns_policy.fixed`, because no target has `host` or "+
-			"`addresses`. Fixed fallback IP addresses require targets that also have IP addresses. "+
+			"`addresses`. "+
 			"Remove `fixed`. To keep answering DNS queries when no target is healthy, "+
-			"set `dns_policy.when_empty` to last-good or all", p.Name)
+			"set `dns_policy.when_empty` to `last-good` or `all`", p.Name)
 	}
 	listsNetworks := func(t TargetSpec) bool { return len(t.Networks) > 0 }
 	hasSite := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }

@@ -144,9 +144,8 @@ func (e *Execution) validateSteps() *entry.Error {
 	seen := map[string]bool{}
 	for _, s := range e.Steps {
 		if !e.isValidStep(s, seen) {
-			return entry.Errorf(entry.CodeInvalid, "cannot start the plan, because its steps are invalid. "+
-				"Each step must have a unique ID, depend only on earlier steps, "+
-				"and refer only to the plan's clusters")
+			return entry.Errorf(entry.CodeInvalid, "cannot start the plan, because one of its steps is invalid. A "+
+				"step needs a unique ID. It may depend only on earlier steps, and may use only the plan's clusters")
 		}
 		seen[s.ID] = true
 	}
@@ -337,8 +336,7 @@ func (tx Tx) endStep(c EndStep) {
 	case e == nil:
 	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"the reported result of step %q of execution %d was ignored. "+
-				"It came from the agent on %q, which was not asked to run that step",
+			"the agent on host %[3]q was not asked to run step %[1]q, so its result was ignored (execution %[2]d)",
 			s.ID, e.ID, textutil.TruncateName(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "internal error: refused to complete an approval step without a "+

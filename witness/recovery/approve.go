@@ -227,12 +227,11 @@ func (b *State) checkEnoughApprovers(step *StepSpec, execution *Execution) []hea
 	}
 	return []health.Finding{
 		execution.ApplyOverride(newRefusal("approval.no-approver",
-			"step %q cannot be approved, because there are too few approvers. The step needs %s%s, "+
-				"but the affected clusters (%s) have %s%s. See `witnessctl access list`",
+			"step %q has too few approvers. It needs %s%s, but Quorate found %s%s. An approver needs permission for "+
+				"these clusters: %s. See `witnessctl access list`",
 			step.ID, textutil.FormatCount(required, "approval"), listed,
-			textutil.JoinFirst(b.ClustersAffectedBy(execution), 5), textutil.FormatCount(len(users),
-				"eligible approver"),
-			suffix)),
+			textutil.FormatCount(len(users), "eligible approver"), suffix,
+			textutil.JoinFirst(b.ClustersAffectedBy(execution), 5))),
 	}
 }
 

@@ -132,8 +132,8 @@ func (w *projection) decideStepStart(step *Step, waited time.Duration) entry.Com
 	if step.Undoes == "" && waited > maxStepDelay && affectsService {
 		return failWith(Outcome{
 			Rule: "step.late",
-			Text: fmt.Sprintf("the step should have started %s ago, but the witnesses had no Raft leader. It was "+
-				"not run, because the cluster may have changed in the meantime",
+			Text: fmt.Sprintf("the step was not run, because it is %s late. The witnesses had no Raft leader when it "+
+				"was due. Check the state of the databases before you run the plan again",
 				textutil.FormatAge(waited)),
 		})
 	}
@@ -295,9 +295,8 @@ func (v View) StepProgress(execution *Execution, step *Step) (o Outcome, over bo
 			len(step.Approvals), max(step.RequiredApprovals, 1), execution.ID)
 		// PreparedChange is set for as long as the cluster's DNS names have their low TTL.
 	case step.hasAction(StepDNS, DNSLowerTTL) && c.PreparedChange == nil:
-		return Outcome{Text: "the DNS TTL of " + c.Name + " was lowered, but went back to normal before this step " +
-			"finished. " +
-			"Clients may still have DNS responses cached with the long TTL. Run the plan again"}, true
+		return Outcome{Text: "the DNS TTL of cluster " + c.Name + " returned to its normal value too early. Clients " +
+			"could cache the old address for too long. Run the plan again"}, true
 	case v.ChecksSecondaries(step):
 		return stepWaiting("waiting for the secondary DNS servers to serve the lowered TTL. "+
 			"After that, the step will wait %s for cached responses to expire", time.Duration(step.Duration))
@@ -359,8 +358,9 @@ func (v View) requestProgress(execution *Execution, step *Step, c *cluster.Clust
 	}
 	if step.Kind == StepFence {
 		return Outcome{
-			Text: fmt.Sprintf("the outcome is unknown, because this step's fence request %d is no longer stored. "+
-				"Run `witnessctl fence status` to see the state of %s", step.Request, step.Host),
+			Text: fmt.Sprintf("the outcome is unknown, because the witnesses no longer have a record of fence "+
+				"request %d. Run `witnessctl fence status` to see whether host %s is on or off",
+				step.Request, step.Host),
 		}, true
 	}
 	if needsPromotion {
@@ -465,12 +465,12 @@ func (v View) DescribeRejoin(c *cluster.Cluster, members []string) (haveRejoined
 		}
 		advice := ""
 		if host := c.Spec.Member(member).Host; v.State.clusters.Host(host).IsBlocklisted() {
-			advice = ". Its host " + host + " may still be on the Ceph blocklist. " +
-				"Reboot that host, then run `witnessctl fence unblock " + host + " --reason TEXT`"
+			advice = ". Host " + host + " may still be on the Ceph blocklist. " +
+				"Reboot it or power it on, then run `witnessctl fence unblock " + host + " --reason TEXT`"
 		} else if v.State.clusters.Host(host).Fenced {
-			advice = ". Host " + host + " may have writes that the current primary lacks, and rejoining can " +
-				"discard them. Save those writes if you need them. Then power the host on with " +
-				"`witnessctl fence on " + host + " --reason TEXT`"
+			advice = ". Host " + host + " may have writes that the current primary lacks. They can be lost when it " +
+				"rejoins. If you need them, copy the host's disk first. Then power the host on with `witnessctl " +
+				"fence on " + host + " --reason TEXT`"
 		}
 		return false, fmt.Sprintf("%s has not rejoined as a replica yet. Current status: %v%s", member, err, advice)
 	}

@@ -101,8 +101,8 @@ func (tx Tx) pauseExecution(execution *Execution, who entry.Attribution) {
 			execution.ID, advice)
 	case len(execution.blockedByPause()) == 0:
 		tx.Err = entry.Refusedf("pause.needed",
-			"cannot pause execution %d, because none of its remaining steps can be delayed. "+
-				"A pause never delays steps that are running, time-sensitive, or needed for cleanup or routing. %s",
+			"cannot pause execution %d, because none of its remaining steps can be delayed. They are already "+
+				"running, are time-sensitive, or must clean up or redirect clients. %s",
 			execution.ID, advice)
 	case left <= 0:
 		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. "+

@@ -132,8 +132,8 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 		for _, rule := range config.Rules {
 			if slices.Contains(rule.Clusters, c.Name) {
 				out = append(out, newRefusal("rule."+rule.Name,
-					"this API request cannot switch over cluster %s, because it cannot check rule %q. "+
-						"Run `witnessctl switchover %s` instead, which checks the rule first",
+					"cluster %s has the rule %q, which a direct switchover request cannot check. Run `witnessctl "+
+						"switchover %s` instead, which checks the rule first",
 					c.Name, rule.Name, name))
 			}
 		}

@@ -155,7 +155,7 @@ freezes: [{name: f, during: [soon]}]`),
 		`endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,
 		"exceeds its target_duration of 1m0s", `step "ask" could run while clients are blocked by the drain`,
 		"the RTO of cluster db is 30s",
-		`no step ends the drain "hold"`, "runs in mode `failover`",
+		`drain "hold" is never ended`, "runs in mode `failover`",
 		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`,
 		"requires `site`", "`low-lag` requires", "freezes[0].during[0]")
 	cfg := parseConfig(t, "")

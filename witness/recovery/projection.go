@@ -213,8 +213,8 @@ func (w *projection) checkSharedHost(s *StepSpec, target string) (out []health.F
 		primaryIsHere := w.State.LocateMember(c.Spec, w.projectedPrimary(c)).Host == host
 		if c.Name != s.Cluster && primaryIsHere && !w.hasSuccessor(c, host) {
 			out = append(out, w.execution.ApplyOverride(newRefusal(cluster.RuleSharedHost,
-				"powering off %s would take down another cluster, %s. The host also runs the healthy primary of "+
-					"%[2]s, and no other member of that cluster could be promoted", host, c.Name)))
+				"powering off host %s would also take down cluster %s. The host runs that cluster's healthy primary, "+
+					"and no other member could be promoted", host, c.Name)))
 		}
 	}
 	return out

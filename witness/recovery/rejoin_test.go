@@ -27,7 +27,7 @@ func TestRejoinDoesNotRequireEligibility(t *testing.T) {
 		},
 		"starting": {
 			map[string]string{"members/n": `{"role":"replica","state":"starting"}`},
-			recovery.Stopped, "its state is starting",
+			recovery.Stopped, `its state is "starting"`,
 		},
 		"not demoted": {
 			map[string]string{"members/n": `{"role":"primary","state":"running"}`},

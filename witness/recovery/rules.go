@@ -36,8 +36,8 @@ func (d Specs) FreezeFindings(name string, now time.Time) (out []health.Finding)
 				reason = ". Reason for the freeze: " + freeze.Reason
 			}
 			out = append(out, newRefusal("freeze."+freeze.Name,
-				"change freeze %q blocks planned changes to cluster %s. The freeze lasts %s. The time window of the "+
-					"freeze is %s%s",
+				"change freeze %q blocks planned changes to cluster %s. The freeze lasts %s. It is configured as "+
+					"`%s`%s",
 				freeze.Name, name, until, text, reason))
 			break
 		}
@@ -230,8 +230,8 @@ func (s StandbyLag) DescribeLag() string {
 	case s.IneligibleReason != "":
 		return "not eligible for promotion: " + s.IneligibleReason
 	case !s.Measured:
-		return fmt.Sprintf("%s behind at last report. The time lag and sync state are unknown. "+
-			"Measuring them requires a working postgres entry in `endpoints`",
+		return fmt.Sprintf("%s behind at last report. The time lag and sync state are unknown. To measure them, "+
+			"Quorate needs a working endpoint with `driver: postgres`",
 			textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	mode := "asynchronous"

@@ -308,17 +308,16 @@ func (v View) checkPrimaryChange(
 	host := v.State.LocateMember(c.Spec, target).Host
 	if v.State.clusters.Host(host).IsBlocklisted() {
 		return []health.Finding{
-			newRefusal("switchover.target", "cannot promote %s, because its host %s may be on the Ceph blocklist. "+
-				"Reboot that host to close its old Ceph connections, then run `witnessctl fence unblock %[2]s "+
-				"--reason TEXT`", target, host),
+			newRefusal("switchover.target", "cannot promote member %s, because its host may be on the Ceph "+
+				"blocklist. Reboot host %s to close its old Ceph connections, then run `witnessctl fence unblock "+
+				"%[2]s --reason TEXT`", target, host),
 		}
 	}
 	if v.State.clusters.Host(host).Fenced {
 		return []health.Finding{
-			newRefusal("switchover.target", "cannot promote %s, because its host %s is powered off. "+
-				"The host may have writes that the current primary lacks, and rejoining can discard them. "+
-				"If you need those writes, copy the host's disk first. "+
-				"Then power the host on with `witnessctl fence on %[2]s --reason TEXT`",
+			newRefusal("switchover.target", "cannot promote member %s, because its host is powered off. The host may "+
+				"have writes that the current primary lacks. They can be lost when it rejoins. If you need them, "+
+				"copy the host's disk first. Then power the host on with `witnessctl fence on %s --reason TEXT`",
 				target, host),
 		}
 	}
@@ -334,9 +333,9 @@ func (v View) checkPrimaryChange(
 	out = append(out, v.checkTargetEligible(execution, c, target)...)
 	if host, isUnambiguous := v.hostToFence(execution, c, step, target); step.Kind == StepFailover && !isUnambiguous {
 		out = append(out, newRefusal("plan.failover",
-			"cannot fail over cluster %s in one step, because several nodes would have to be powered off. "+
-				"Any node other than the target may be running the resources. Write a plan with a fence step for "+
-				"each of those nodes", c.Name))
+			"cannot fail over cluster %s in one step, because Quorate does not know which node is active. All nodes "+
+				"except the target must therefore be powered off. Write a plan with a fence step for each of those "+
+				"nodes", c.Name))
 	} else if step.Kind == StepFailover && host != "" {
 		out = append(out, v.previewRefusals(execution.fenceRequest(step, host))...)
 	}

@@ -158,8 +158,8 @@ func (c checker) checkRule(path string, rule *RuleSpec) {
 	c.checkChoice(path+key, condition, allowed...)
 	c.checkStorageRule(path, rule)
 	if count := len(rule.evaluatedClusters()); rule.AtLeast < 0 || rule.AtLeast > count {
-		c.Add(path+".at_least", "rule %q checks %s, so at_least cannot be %d. Set `at_least` to the number of these "+
-			"clusters that must meet the rule",
+		c.Add(path+".at_least", "`at_least: %[3]d` is out of range, because rule %[1]q checks %[2]s. Set it to the "+
+			"number of those clusters that must meet the rule",
 			rule.Name, textutil.FormatCount(count, "cluster"), rule.AtLeast)
 	}
 	switch {

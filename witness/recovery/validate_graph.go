@@ -152,8 +152,8 @@ func (w *stepGraph) checkDrain(begin *StepSpec) {
 		return step.hasAction(StepDrain, DrainEnd) && step.Endpoint == begin.Endpoint && w.runsAfter(&step, begin)
 	})
 	if i < 0 {
-		w.addError(begin, "no step ends the drain %q, so clients would wait forever. "+
-			"Add a later drain step with `action: end` for endpoint %q", begin.ID, begin.Endpoint)
+		w.addError(begin, "drain %q is never ended, so clients would wait forever. Add a later drain step with "+
+			"`action: end` for endpoint %q", begin.ID, begin.Endpoint)
 		return
 	}
 	end := &w.steps[i]
@@ -223,9 +223,9 @@ func (w *stepGraph) checkHostMajority(s *StepSpec) {
 		}
 		if off := w.hostsOffAfter(s, spec); 2*len(off) > len(spec.Members) {
 			hosts := textutil.JoinFirst(textutil.SortedKeys(off), 5)
-			w.addError(s, "step %q could leave most hosts of cluster %q powered off. "+
-				"%d of %d hosts would be off: %s. "+
-				"Power a host on again before this step", s.ID, name, len(off), len(spec.Members), hosts)
+			w.addError(s, "step %q could leave most hosts of cluster %q powered off. %d of %d hosts would be off: "+
+				"%s. Add an earlier fence step that powers a host back on",
+				s.ID, name, len(off), len(spec.Members), hosts)
 		}
 	}
 }

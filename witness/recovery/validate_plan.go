@@ -287,8 +287,9 @@ func (c checker) checkApprovalStep(path string, step *StepSpec) {
 			step.ID)
 	case step.EscalateAfter > 0 && last >= step.EffectiveTimeout():
 		c.Add(path+".escalate_after",
-			"the last approver would be notified after %s. However, approval step %q times out after %s. "+
-				"Shorten `escalate_after`, or raise `timeout`", last, step.ID, step.EffectiveTimeout())
+			"approval step %q would time out before its last approver is notified. The timeout is %s, but that "+
+				"approver is notified after %s. Shorten `escalate_after`, or raise "+
+				"`timeout`", step.ID, step.EffectiveTimeout(), last)
 	}
 }
 

@@ -203,9 +203,9 @@ func Warnings(config Config) (warnings []host.ValidationError) {
 		}
 		warnings = append(warnings, host.ValidationError{
 			Path: fmt.Sprintf("routers[%d].witnesses", i),
-			Msg: fmt.Sprintf("router %q could miss a failover, because its `witnesses` setting omits %s. "+
-				"During a network partition, the router could keep the route to the old primary. "+
-				"Remove the router's `witnesses` setting, so that all witnesses connect to the router",
+			Msg: fmt.Sprintf("the `witnesses` setting of router %q omits %s. During a network partition, the "+
+				"router could miss a failover and keep the route to the old primary. Remove that setting, so that "+
+				"all witnesses connect to the router",
 				router.Name, strings.Join(omitted, ", ")),
 		})
 	}

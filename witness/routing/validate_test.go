@@ -136,7 +136,7 @@ func TestAllAddressesWithoutARouterAreReported(t *testing.T) {
 }
 
 func TestRouterWithFewerWitnessesIsAWarning(t *testing.T) {
-	const warning = `router "r1" could miss a failover`
+	const warning = `setting of router "r1" omits`
 	for list, hasWarning := range map[string]bool{"[w1, w2, w3]": false, "[]": false, "[w2]": true} {
 		warnings := fmt.Sprint(loadValid(t, "[w1, w2, w3]", list).Warnings())
 		must.Equal(t, strings.Contains(warnings, warning), hasWarning, list, warnings)

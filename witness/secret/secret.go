@@ -117,16 +117,17 @@ func (s *Keyring) DataKeyVersion() uint64 {
 func (tx Tx) addDataKey(c DataKey) {
 	if c.Version != tx.State.DataKeyVersion()+1 {
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"another rotation may have finished first. Key version %d was requested, but the current version is "+
-				"%d. Check `witnessctl secrets status` before you try again",
+			"the key was not rotated, probably because another rotation finished first. This rotation would create "+
+				"key version %d, but the key is already at version %d. Check `witnessctl secrets status` before "+
+				"you try again",
 			c.Version, tx.State.DataKeyVersion())
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"%d old keys are still in use, which is the maximum. Check `witnessctl secrets status`. To stop using "+
-				"the old keys, apply the configuration again with all its secrets. That encrypts the secrets with "+
-				"the current key", maxDataKeys)
+			"cannot rotate the key, because %d old keys are still in use, which is the maximum. Apply the "+
+				"configuration again with all its secrets, to encrypt them with the current key. Then check "+
+				"`witnessctl secrets status`", maxDataKeys)
 		return
 	}
 	seen := map[string]bool{}
@@ -167,8 +168,8 @@ func (tx Tx) addWrappedKey(c AddWrappedKey) {
 		}
 		usesPublishedKey := tx.State.KeyUsers.WitnessPublicKey(c.Node) == c.PublicKey && c.PublicKey != ""
 		if !usesPublishedKey || !isValidKeyText(c.Key) {
-			tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was not given the key that decrypts stored secrets "+
-				"(key version %d). The copy of the key was invalid, or was not encrypted with that witness's current "+
+			tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the encryption key for secrets with witness "+
+				"%s. Key version %d was sent in an invalid form, or was not encrypted with that witness's current "+
 				"public key. Check `witnessctl secrets status`", c.Node, c.Version)
 			return
 		}

@@ -192,8 +192,8 @@ func (c *residencyValidator) checkCluster(
 		return false
 	}
 	if r.CountAllowed(spec) == 0 {
-		c.Add(path+".members", "no member of cluster %q could become its primary. "+
-			"The services that use it (%s) allow the primary only in %s. Add a member there, or change `residency`",
+		c.Add(path+".members", "cluster %q has no member in a jurisdiction that is allowed for its primary. Its "+
+			"services (%s) require a primary in jurisdiction %s. Add a member there, or change `residency`",
 			spec.Name, c.serviceNames(c.primaries[spec.Name]), strings.Join(r.Allowed, " or "))
 		return false
 	}
@@ -238,7 +238,7 @@ func (c *residencyValidator) checkMember(
 			"The `residency` rules of service %q cannot be enforced for this member. "+
 			"Assign host %q to a site that has a `jurisdiction`", m.Name, spec.Name, forbidsPrimary, m.Host)
 	case forbidsReplica != "":
-		c.Add(path, "member %q of cluster %q is in %s. Service %q does not allow replicas there. "+
+		c.Add(path, "member %q of cluster %q is in jurisdiction %s, where service %q does not allow replicas. "+
 			"Remove the member and its data, or add %[3]s to `residency.replicas`",
 			m.Name, spec.Name, jurisdiction, forbidsReplica)
 	case forbidsPrimary != "" && !traits.SinglePrimary:
@@ -268,7 +268,8 @@ func (c *residencyValidator) checkColocationGroups(residencies map[string]*clust
 		if len(hosts) == 0 {
 			c.Add(fmt.Sprintf("clusters[%d].colocation_group", i),
 				"the primaries of colocation group %q must share a host, but data residency prevents that. Cluster "+
-					"%q needs a host in %s, but the other clusters of the group can use only these hosts: %s",
+					"%q needs its primary in jurisdiction %s. It has no such member on the hosts that the other "+
+					"clusters can use (%s). Add a member, or change `residency` or `colocation_group`",
 				spec.ColocationGroup, spec.Name, strings.Join(r.Allowed, " or "), textutil.JoinFirst(earlier, 5))
 			continue
 		}

@@ -52,9 +52,9 @@ func TestResidencyErrors(t *testing.T) {
 		`"b" of cluster "orders" has no jurisdiction`: inIreland + "hosts: [{name: o2, addresses: [10.0.0.2]}]",
 		`"b" of cluster "billing" has no jurisdiction`: inIreland + `
 hosts: [{name: b2, site: cloud, addresses: [10.0.0.4]}]`,
-		`is in DE. Service "s" does not allow replicas`: `
+		`is in jurisdiction DE, where service "s" does not allow replicas`: `
 services: [{name: s, depends_on: [cluster:billing], residency: {replicas: [IE]}}]`,
-		`no member of cluster "billing" could become its primary`: `
+		`cluster "billing" has no member in a jurisdiction that is allowed for its primary`: `
 services: [{name: s, depends_on: [cluster:billing], residency: {primary: [FR]}}]`,
 		`the primary of cluster "billing" cannot run anywhere`: `
 services:

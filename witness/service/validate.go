@@ -143,8 +143,8 @@ func (c *validator) checkAgreement(path string, a Agreement) {
 	}
 	c.checkRequiredText(path+".by", a.By, "`by`")
 	if _, err := time.Parse(time.DateOnly, a.On); err != nil {
-		c.Add(path+".on", "the setting `on` must be a date, such as 2026-11-02. Use the date on which the service's "+
-			"objectives (such as RTO and RPO) were agreed")
+		c.Add(path+".on", "`objectives_agreed.on` must be a date, such as 2026-11-02. Use the date on which the "+
+			"service's RTO and RPO were agreed")
 	}
 }
 

@@ -111,8 +111,8 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		return
 	case len(c.Records) > MaxDynamicRecordBytes:
 		tx.Err = entry.Errorf(entry.CodeExhausted,
-			"TSIG key %s has reached its quota in zone %s (%d bytes of records). "+
-				"Delete records, move permanent records to the zone configuration, or use additional keys",
+			"TSIG key %q has reached its quota in zone %s (%d bytes of records). Delete records, move permanent "+
+				"records to the zone configuration, or use additional keys",
 			textutil.OrUnnamedUser(textutil.TruncateName(c.Key)), displayName(c.Zone), MaxDynamicRecordBytes)
 		return
 	}

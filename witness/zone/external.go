@@ -103,8 +103,8 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		recordOwners[fullName] = spec.Name
 		if v.DefinedNames("zone")[textutil.FQDN(spec.Zone)] {
 			v.Add(path+".zone",
-				"zone %s is served by the witnesses, not by an external DNS provider. Replace this external record "+
-					"with a static CNAME record in the zone's `records`", displayName(textutil.FQDN(spec.Zone)))
+				"an external record cannot be in zone %s, because that zone is served by the witnesses. Add a "+
+					"static CNAME record to the zone's `records` instead", displayName(textutil.FQDN(spec.Zone)))
 		}
 		if !v.DefinedNames("provider")[spec.Provider] {
 			v.AddMissing("provider", spec.Provider, path+".provider",

@@ -253,8 +253,8 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	keys := slices.Clone(tx.State.zoneKeys)
 	key := &keys[at]
 	if tx.State.Now < key.Until {
-		tx.Err = entry.Refusedf("dns.key-time", "the next rollover step for DNSSEC key %s of zone %s is not allowed "+
-			"yet. Wait for another %s, until the zone's older records have expired from resolver caches",
+		tx.Err = entry.Refusedf("dns.key-time", "it is too early for the next rollover step of DNSSEC key %s (zone "+
+			"%s). Resolvers may still cache the zone's older records. Wait for another %s",
 			key.ID, displayName(key.Zone), key.Until.Sub(tx.State.Now))
 		return
 	}
@@ -273,7 +273,7 @@ func (tx Tx) advanceZoneKey(c AdvanceZoneKey) {
 	case c.Stage == "" && key.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", key.ID, "zone", key.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %s is in the wrong stage for this command. "+
+		tx.Err = entry.Errorf(entry.CodeConflict, "this command is not the next step for DNSSEC key %s of zone %s. "+
 			"%s. `witnessctl dns key list` shows the next step for each key",
 			key.ID, displayName(key.Zone), rolloverStageTexts[key.Stage])
 		return

@@ -92,8 +92,8 @@ func (tx Tx) advanceDNSSECDisabling(c AdvanceZoneKey) {
 			next = "The DS record is already marked as removed. " +
 				"The keys will be deleted automatically when resolver caches have expired"
 		}
-		tx.Err = entry.Errorf(entry.CodeConflict, "this command is not possible while DNSSEC for zone %s is "+
-			"being disabled. %s. Check the progress with `witnessctl dns key list`",
+		tx.Err = entry.Errorf(entry.CodeConflict, "this command is not the next step in disabling DNSSEC for zone "+
+			"%s. %s. Check the progress with `witnessctl dns key list`",
 			displayName(c.Zone), next)
 	}
 	if tx.Err != nil {

@@ -241,9 +241,9 @@ func (a *app) grantRole(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	addScopeFlags(c, &grant)
-	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. A new account defaults to "+
-		"service-account if its role is cluster:NAME or etcd-reader, or if you pass --as or --owner. Other new "+
-		"accounts default to user")
+	c.Flags().StringVar(&kind, "kind", "", "kind of account: user or service-account. A new account is a user by "+
+		"default. The roles cluster:NAME and etcd-reader, and the flags --as and --owner, change the default to "+
+		"service-account")
 	c.Flags().BoolVar(&shared, "shared", false,
 		"let all nodes of the cluster use the account. By default, an account named after a node is limited to that "+
 			"node. Only for the role cluster:NAME")
@@ -322,8 +322,8 @@ func addScopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "limit the role to the given site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of the given tier")
 	c.Flags().StringVar(&g.As, "as", "",
-		"host on whose behalf the account sends requests. The account cannot act as any other host. "+
-			"Only for the roles fencer and storage-agent")
+		"host that the account acts as. The account cannot send requests for any other host. Only for the roles "+
+			"fencer and storage-agent")
 	c.Flags().StringVar(&g.Member, "member", "", "limit the account to one cluster node, such as pg1, so that it "+
 		"cannot act as another node. Only for the role cluster:NAME")
 }

@@ -234,8 +234,7 @@ func (a *app) reviewNonPrincipalAccess(
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "quorum device", "-", note))
 		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(accessState.Principals, isOwner):
 			out = append(out, newNonPrincipalRow(c.Name, "certificate", "-", "-", note,
-				"this certificate belongs to no account. Do not reuse its name for a new account, because anyone "+
-					"with the certificate could log in as that account"))
+				"no account has this name. Do not create one, because anyone with this certificate could log in to it"))
 		}
 	}
 	if accessState.AccessControlDisabled {
@@ -288,8 +287,8 @@ func (a *app) reviewLocalCredentials(ctx context.Context) ([]reviewRow, error) {
 	for _, f := range body.Findings {
 		if f.ID == drift.IDUnreachable {
 			out = append(out, newNonPrincipalRow("(unknown)", "-", "-", "-",
-				"this review may be incomplete. Credentials can also be defined in a witness's configuration files, "+
-					"and these witnesses are unreachable: "+
+				"this review may be incomplete. It omits any credentials in the configuration files of these "+
+					"unreachable witnesses: "+
 					strings.Join(f.Witnesses, ", ")))
 		}
 	}

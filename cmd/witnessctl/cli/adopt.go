@@ -133,10 +133,10 @@ func (a *app) requireCA(ctx context.Context) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil || body.HasCA {
 		return err
 	}
-	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). " +
-		"If you have just set up the witnesses, try again in a few seconds. If you use your own CA, " +
-		"run this command with --dry-run, and apply the printed configuration with `witnessctl apply`. " +
-		"Then issue the cluster's certificate with your CA (docs/guides/certificates.md)")
+	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). If you have " +
+		"just set up the witnesses, try again in a few seconds. If you use your own CA, adopt the cluster manually: " +
+		"print its configuration with --dry-run, apply it with `witnessctl apply`, and issue its certificate " +
+		"yourself (docs/guides/certificates.md)")
 }
 
 // witnessAddresses returns the IP addresses of all witnesses.
@@ -157,8 +157,7 @@ func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites ma
 		u, err := url.Parse(m.API)
 		if err != nil || u.Hostname() == "" {
 			return nil, nil, fmt.Errorf("cannot adopt the cluster, because the address of witness %s is unknown. "+
-				"The witness may be down. "+
-				"Try again when that witness is running", m.Name)
+				"Check that %[1]s is running, and then try again", m.Name)
 		}
 		found, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
 		if err != nil {
@@ -216,8 +215,8 @@ func (a *app) mergeIntoConfig(ctx context.Context, found *adopt.Cluster) error {
 		case i < 0:
 			additions.Clusters = append(additions.Clusters, c)
 		case current.Config.Clusters[i].Kind != c.Kind:
-			errs = append(errs, fmt.Errorf("a cluster named %s is already configured. However, it is a different "+
-				"kind of cluster (%s). Cluster names must be unique", c.Name, current.Config.Clusters[i].Kind))
+			errs = append(errs, fmt.Errorf("the name %s is already used by a cluster of another kind (%s). Cluster "+
+				"names must be unique", c.Name, current.Config.Clusters[i].Kind))
 		case !haveSameHosts(&current.Config.Clusters[i], &c):
 			errs = append(errs, fmt.Errorf("a cluster named %s is already configured with other members. "+
 				"Cluster names must be unique", c.Name))
@@ -406,8 +405,8 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 	if len(errs) > 0 {
 		return &exitError{
 			code: ExitUnconfirmed,
-			err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
-				"Give the witnesses access to the fence devices, and run the command again", errors.Join(errs...)),
+			err: fmt.Errorf("%w\nThe adoption is incomplete. The cluster is not using the witnesses yet.\nGive the "+
+				"witnesses access to the fence devices, and run the command again", errors.Join(errs...)),
 		}
 	}
 	return nil

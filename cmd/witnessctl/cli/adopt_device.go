@@ -46,8 +46,8 @@ func (a *app) previewDevices(ctx context.Context, found *adopt.Cluster, o *adopt
 		device := bmcDevice(name, u, manifest.SecretMask)
 		if u.Scheme == "https" {
 			found.Notes = append(found.Notes,
-				fmt.Sprintf("the fence device %s has no `cert_sha256` (certificate fingerprint). "+
-					"A dry run does not contact the BMC to read the fingerprint", device.Name))
+				fmt.Sprintf("the fence device %s has no `cert_sha256` (certificate fingerprint). A dry run does not "+
+					"read it from the BMC. Add the fingerprint if you apply this output yourself", device.Name))
 		}
 		found.Config.Devices = append(found.Config.Devices, device)
 		found.Host(name).Fence = []host.FenceStep{{Level: 1, Device: device.Name}}
@@ -73,9 +73,9 @@ func checkDeviceConflicts(found, current *witness.Config) (warnings []string, er
 		for _, h := range current.Hosts {
 			switch {
 			case h.Name != owner && usesDevice(h):
-				errs = append(errs, fmt.Errorf("the fence device %s already belongs to host %s. "+
-					"This command would create a new device with that name for host %s. Nothing was changed. "+
-					"Rename the existing device, and run this command again", d.Name, h.Name, owner))
+				errs = append(errs, fmt.Errorf("nothing was changed, because the fence device %s already belongs to "+
+					"host %s. This command needs the same device name for host %s. Rename the existing device, and "+
+					"run this command again", d.Name, h.Name, owner))
 			case h.Name == owner && len(h.Fence) > 0 && !usesDevice(h):
 				warnings = append(warnings, fmt.Sprintf("%s already has a fence device, so the new device %s will "+
 					"not be used. To use the new device, add it to the host's `fence` list with `witnessctl apply`.",

@@ -233,8 +233,8 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
 	}
 	if o.vm.platformFile != "" {
-		p.report.Warnf("By default, Quorate does not trust a watchdog inside a VM to stop a failed primary. A paused " +
-			"VM is not reset by its watchdog, and could resume as a second primary (split-brain). To trust the " +
+		p.report.Warnf("This pair uses VMs, and by default a failover does not rely on a VM's watchdog. A watchdog " +
+			"cannot reset a paused VM, which could later resume as a second primary (split-brain). To rely on the " +
 			"watchdog despite this risk, set `guest_watchdog: assume` for the cluster " +
 			"(docs/guides/virtual-machines.md).")
 	}
@@ -285,8 +285,8 @@ func (p *pairAdoption) planAdoption(ctx context.Context) error {
 	keepFenceDevices(p.found, p.before.Hosts, p.options.bmcs)
 	for _, s := range servers {
 		if err := pki.CheckName("principal", pairPrincipal(p.report.Cluster, s.Name)); err != nil {
-			p.report.Problemf("The agent on %s cannot get a certificate. Its account name is built from the cluster "+
-				"name and the host name, so change one of them. Cause: %s.", s.Name, err)
+			p.report.Problemf("The agent on %s would get an invalid account name. The account name contains the "+
+				"cluster name and the host name. Shorten or change one of them. Cause: %s.", s.Name, err)
 		}
 	}
 	return applySites(p.found, p.options.sites)
@@ -299,17 +299,16 @@ func (p *pairAdoption) keepSentinelName() {
 	}
 	name, spec := p.sentinelNames[0], &p.found.Config.Clusters[0]
 	if !textutil.IsValidName(name) {
-		p.report.Warnf("Sentinel clients will not find this pair on the witnesses. "+
-			"The master name %q is not a valid `sentinel_name`. A valid name has at most 63 characters, "+
-			"and contains only letters, digits, '-', '_' and '.'. Choose another master name, "+
-			"set it as the `sentinel_name` of %s, and configure the clients to use it.", name, spec.Name)
+		p.report.Warnf("The Sentinel master name %q is not valid in Quorate. Sentinel clients cannot find this pair "+
+			"until you choose a new name. Use at most 63 letters, digits, '-', '_' and '.'. Set the new name as the "+
+			"`sentinel_name` of cluster %s, and configure the clients to use it.", name, spec.Name)
 		return
 	}
 	for _, other := range p.before.Clusters {
 		if other.SentinelName == name && other.Name != spec.Name {
-			p.report.Warnf("This pair cannot keep its Sentinel master name. The cluster %s already has the master "+
-				"name %s, so clients that use this name would reach the wrong servers. Choose another "+
-				"master name, set it as the `sentinel_name` of cluster %s, and configure the clients to use it.",
+			p.report.Warnf("Cluster %s already has the Sentinel master name %s. This pair needs a new name, or its "+
+				"clients would reach the wrong servers. Set the new name as the `sentinel_name` of cluster %s, and "+
+				"configure the clients to use it.",
 				other.Name, name, spec.Name)
 			return
 		}
@@ -318,8 +317,8 @@ func (p *pairAdoption) keepSentinelName() {
 	p.report.Changes = append(p.report.Changes,
 		fmt.Sprintf("Publish the pair under the master name %s on the Sentinel ports of the witnesses.", name))
 	for _, other := range p.sentinelNames[1:] {
-		p.report.Warnf("Clients that use the master name %q must switch to the name %q. "+
-			"The witnesses publish only one Sentinel master name for each cluster.",
+		p.report.Warnf("This pair has several Sentinel master names, but the witnesses publish only one. Clients "+
+			"that use the master name %q must switch to the name %q.",
 			other, name)
 	}
 }
@@ -475,9 +474,9 @@ func (p *pairAdoption) writeSuccess(w io.Writer) {
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
 	}
 	if name := p.found.Config.Clusters[0].SentinelName; name != "" {
-		writeLinesf(w, "Sentinel clients keep the master name %s. The witnesses replace the Sentinels. Point the "+
-			"clients at the `sentinel.listen` address in each witness's witnessd.yaml "+
-			"(docs/guides/client-routing.md).\n", name)
+		writeLinesf(w, "Point your Sentinel clients at the witnesses, which replace the Sentinels. Use the "+
+			"`sentinel.listen` address from each witness's witnessd.yaml (docs/guides/client-routing.md). The master "+
+			"name is still %s.\n", name)
 	}
 	for _, note := range p.found.Notes {
 		writeLinesf(w, "Note: %s.\n", note)

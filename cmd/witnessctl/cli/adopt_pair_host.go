@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
@@ -60,11 +61,15 @@ func (h *pairHost) callAgent(ctx context.Context, step pairproto.Step) (*pairpro
 	cmd.WaitDelay = time.Second // The master process of a shared ssh connection keeps the pipes open.
 	output, err := cmd.Output()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		errorOutput := escape.Line(usererror.Unfold(strings.TrimSpace(stderr.String())))
+		// If the agent itself reports an error, advice about ssh and packages would mislead.
+		if cause, ok := strings.CutPrefix(errorOutput, "witness-agent: "); ok {
+			return nil, fmt.Errorf("witness-agent failed on %s. Cause: %s", h.report.Name, cause)
+		}
 		return nil, fmt.Errorf("cannot run witness-agent on %s. "+
 			"Check that you can log in with ssh, and that the package "+
 			"quorate-agent is installed on that host.\n  Failed command: %s\n  Result: %w\n  Error output: %s",
-			h.report.Name, strings.Join(cmd.Args, " "),
-			cmp.Or(ctx.Err(), err), escape.Line(strings.TrimSpace(stderr.String())))
+			h.report.Name, strings.Join(cmd.Args, " "), cmp.Or(ctx.Err(), err), errorOutput)
 	}
 	// Login scripts may print text before the response, which is the last line.
 	output = bytes.TrimSpace(output)

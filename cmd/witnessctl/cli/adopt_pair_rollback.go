@@ -48,9 +48,9 @@ func (p *pairAdoption) rollBackAfterFailure(ctx context.Context, cause error) er
 // because a wrapped API error would replace the exit code.
 func (p *pairAdoption) incompleteRollbackError(cause error) error {
 	if errors.Is(cause, errFailedOver) {
-		return fmt.Errorf("cannot undo the adoption of %s, because %s.\n"+
-			"The adoption is incomplete, so the pair may be left without automatic failover.\n"+
-			"To see the current primary and any remaining problems, run `witnessctl cluster show %[1]s`",
+		return fmt.Errorf("cannot undo the adoption of %s, because %s.\nThe pair is only partly adopted, so "+
+			"automatic failover may not work.\nTo see the current primary and any remaining problems, run "+
+			"`witnessctl cluster show %[1]s`",
 			p.report.Cluster, strings.TrimSuffix(cause.Error(), "."))
 	}
 	return fmt.Errorf("cannot undo the adoption of %s. The pair may be left without automatic failover.\nThe "+
@@ -185,8 +185,8 @@ func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 }
 
 // errFailedOver stops a rollback that a second attempt could not finish either.
-var errFailedOver = errors.New("the pair has failed over since the adoption began.\n" +
-	"Returning to the original primary could lose writes, so the Quorate agents were left running")
+var errFailedOver = errors.New("the pair has already failed over.\nA rollback to the original primary could lose " +
+	"writes, so the Quorate agents were left running")
 
 // restoreWitnesses removes the cluster, its principals, and the other objects that this run added.
 func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {

@@ -13,8 +13,8 @@ func TestAdoptKeepsOnlyUsableSentinelName(t *testing.T) {
 	for _, test := range []struct{ names, kept, warning string }{
 		{"mymaster", "mymaster", ""},
 		{"first second", "first", `master name "second" must switch to the name "first"`},
-		{"taken", "", "The cluster queue already has the master name taken"},
-		{"cache:prod", "", `"cache:prod" is not a valid`},
+		{"taken", "", "Cluster queue already has the Sentinel master name taken"},
+		{"cache:prod", "", `"cache:prod" is not valid`},
 	} {
 		p := &pairAdoption{sentinelNames: strings.Fields(test.names), found: &adopt.Cluster{}}
 		p.found.Config.Clusters = []cluster.ClusterSpec{{Name: "cache"}}

@@ -28,8 +28,8 @@ type patroniAdoptionReport struct {
 }
 
 const citusAdvice = "this command cannot move a Citus cluster to the witnesses. All Citus groups must change their " +
-	"DCS together, but this command handles only one group. Use --dry-run to print the configuration of each group, " +
-	"and follow docs/guides/patroni.md"
+	"DCS together, but this command handles only one group. Migrate the groups manually (see Citus in " +
+	"docs/reference/etcd.md)"
 
 // adoptPatroni configures a Patroni cluster with its sites and BMCs, and writes the script that
 // makes its hosts use the witnesses.
@@ -108,8 +108,9 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
 		return nil, errors.New("nothing was changed, because the cluster would not be able to fail over " +
-			"automatically. With --fencing self, the witnesses cannot power off a failed primary, so they need " +
-			"another way to prevent split-brain. Set --site-failover to `sync`, `watchdog` or `lease-expiry`")
+			"automatically. With --fencing self, the witnesses cannot power off a failed primary. With " +
+			"--site-failover manual, they have no other way to prevent split-brain. Set --site-failover to `sync`, " +
+			"`watchdog` or `lease-expiry`")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
 		return nil, fmt.Errorf("cluster %s is configured with `fencing: self`, which does not use BMCs. To use "+
@@ -246,9 +247,9 @@ func (a *app) ensureMemberPrincipal(ctx context.Context, principal, cluster, mem
 					"this account, run `witnessctl access enable %[1]s --reason TEXT`",
 					principal, member)
 			}
-			return fmt.Errorf("the account %s already exists, but lacks the role for member %s of cluster "+
-				"%s. If that member should use this account, run `witnessctl access grant %[1]s cluster:%[3]s "+
-				"--member %[2]s --reason TEXT`",
+			return fmt.Errorf("the account %[1]s already exists, but cannot act as member %[2]s of cluster %[3]s. If "+
+				"that member should use this account, run `witnessctl access grant %[1]s cluster:%[3]s --member "+
+				"%[2]s --reason TEXT`",
 				principal, member, cluster)
 		}
 	}

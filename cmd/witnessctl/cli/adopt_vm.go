@@ -57,8 +57,8 @@ func (o *adoptOptions) checkVMFlags() error {
 	}
 	needsPassword := len(o.bmcs) > 0 || o.pair.login != "" || o.pair.sentinelLogin != ""
 	if o.vm.platformFile == stdinName && (o.corosync == stdinName || needsPassword) {
-		errs = append(errs, errors.New("--vm-platform cannot read standard input. Standard input is already needed "+
-			"for a password or for --corosync. Pass the name of a file instead"))
+		errs = append(errs, errors.New("--vm-platform cannot read standard input, because another option needs it. "+
+			"Passwords and `--corosync -` are also read from there. Pass a file name to --vm-platform"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.vm.selectors)) {
 		if o.bmcs[name] != "" {
@@ -98,15 +98,16 @@ func (a *app) assignVMs(ctx context.Context, found *adopt.Cluster, o *adoptOptio
 	}
 	// The VMs that were found are tested in any case, so that one run reports all problems.
 	if errs = append(errs, a.testVMDevices(ctx, devices)...); len(errs) > 0 {
-		return fmt.Errorf("nothing was changed, because VM fencing could not be set up for every host.\n%w",
+		return fmt.Errorf("nothing was changed, because VM fencing could not be set up for every host:\n%w",
 			errors.Join(errs...))
 	}
 	for i, m := range matches {
 		found.Config.Devices = append(found.Config.Devices, devices[i])
 		found.Host(m.host).Fence = []host.FenceStep{{Level: 1, Device: devices[i].Name}}
 		if m.method == matchedByName {
-			found.Notes = append(found.Notes, fmt.Sprintf("the VM of %s was matched by its name only, because the "+
-				"platform does not report the VM's IP address. Check that %s is the right VM before you test fencing",
+			found.Notes = append(found.Notes, fmt.Sprintf("the VM of %s was matched by its name only. The platform "+
+				"does not report the VM's IP address. Before you test fencing, check that the host really is the VM "+
+				"%s",
 				m.host, m.vm.identify()))
 		}
 	}
@@ -185,7 +186,7 @@ func (a *app) searchPlatforms(
 		if len(response.Errors) > 0 {
 			failures = append(failures, host.ValidationError{
 				Path: fmt.Sprintf("devices[%d].settings", i),
-				Msg: fmt.Sprintf("witness %s cannot search %s. Details: %s",
+				Msg: fmt.Sprintf("witness %s cannot search platform %s. Details: %s",
 					response.Node, platform.Name, strings.Join(response.Errors, "\n")),
 			})
 		}

@@ -76,7 +76,7 @@ func matchVMs(hosts []vmHost, vms []platformVM) (matches []vmMatch, errs []error
 		}
 		i := slices.IndexFunc(matches, func(m vmMatch) bool { return m.vm.identify() == match.vm.identify() })
 		if i >= 0 {
-			errs = append(errs, fmt.Errorf("%s and %s match the same VM. Fencing one host would stop both. "+
+			errs = append(errs, fmt.Errorf("hosts %s and %s match the same VM, so fencing one host would stop both.\n"+
 				"Select the VM of each host with --vm HOST=MAC.%s", matches[i].host, h.name, listVMs(match.vm)))
 			continue
 		}
@@ -92,18 +92,17 @@ func matchVMs(hosts []vmHost, vms []platformVM) (matches []vmMatch, errs []error
 // only if no address contradicts it, and the VM must be running.
 func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	method, candidates := h.findCandidates(vms)
-	fix := fmt.Sprintf("To select the VM yourself, get the MAC address from `ip link` on the host, and pass --vm "+
-		"%s=MAC.", h.name)
+	fix := fmt.Sprintf("\nTo select the VM yourself, pass --vm %s=MAC. Run `ip link` on the host to get its MAC "+
+		"address.", h.name)
 	switch {
 	case len(candidates) == 0 && method == matchedBySelector:
 		related := filterVMs(vms, func(vm platformVM) bool { return h.hasAddressOf(vm) || h.hasNameOf(vm) })
-		return vmMatch{}, fmt.Errorf("no VM matches --vm %s=%s. Check the value. "+
-			"Also check that the account in the --vm-platform file has permission to see the VM.%s",
+		return vmMatch{}, fmt.Errorf("no VM matches --vm %s=%s.\nCheck this value, and check that the account in the "+
+			"--vm-platform file can see the VM.%s",
 			h.name, h.selector, listVMs(related...))
 	case len(candidates) == 0:
-		return vmMatch{}, fmt.Errorf("no VM has the address or the name of %s (%s). "+
-			"Check that the account in the --vm-platform file has permission to see the VM. "+
-			"%s", h.name, strings.Join(h.addresses, ", "), fix)
+		return vmMatch{}, fmt.Errorf("no VM has the address or the name of host %s (%s).\nCheck that the account in "+
+			"the --vm-platform file can see the VM.%s", h.name, strings.Join(h.addresses, ", "), fix)
 	case len(candidates) > 1:
 		return vmMatch{}, fmt.Errorf("%d VMs match %s by %s. Select one with --vm %[2]s=MAC or --vm %[2]s=ID.%[4]s",
 			len(candidates), h.name, method, listVMs(candidates...))
@@ -111,12 +110,11 @@ func (h vmHost) matchVM(vms []platformVM) (vmMatch, error) {
 	vm := candidates[0]
 	switch {
 	case method == matchedByName && hasIPAddressLike(vm, h.addresses):
-		return vmMatch{}, fmt.Errorf("a VM matches the name of host %s. However, that VM does not have the host's IP "+
-			"address (%s). It might be a different "+
-			"machine. %s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
+		return vmMatch{}, fmt.Errorf("host %s matches a VM by name, but that VM does not have the host's IP address "+
+			"(%s). It may be a different machine.%s%s", h.name, strings.Join(h.addresses, ", "), fix, listVMs(vm))
 	case method != matchedBySelector && vm.State != string(fencing.PowerOn):
-		return vmMatch{}, fmt.Errorf("the only VM that matches %s is not running. "+
-			"That VM may be a copy of the host's real VM. %s%s",
+		return vmMatch{}, fmt.Errorf("the only VM that matches host %s is not running. It may be a copy of the real "+
+			"VM.%s%s",
 			h.name, fix, listVMs(vm))
 	}
 	return vmMatch{host: h.name, vm: vm, method: method}, nil
@@ -191,7 +189,9 @@ func (vm platformVM) identify() string {
 func listVMs(vms ...platformVM) string {
 	var text strings.Builder
 	for _, vm := range vms {
-		facts := slices.Concat([]string{"power state " + vm.State}, vm.Addresses, vm.MACs)
+		facts := slices.Concat([]string{"power state " + vm.State},
+			mapSlice(vm.Addresses, func(ip string) string { return "IP " + ip }),
+			mapSlice(vm.MACs, func(mac string) string { return "MAC " + mac }))
 		if vm.Hypervisor != "" {
 			facts = append(facts, "hypervisor "+vm.Hypervisor)
 		}

@@ -67,7 +67,7 @@ func TestMatchVMsReportsEveryHost(t *testing.T) {
 	hosts := []vmHost{{name: "db1"}, {name: "db2", selector: "db1"}, {name: "db3"}}
 	_, errs := matchVMs(hosts, []platformVM{newTestVM("db1", "a1", "on")})
 	must.Equal(t, len(errs), 2)
-	must.Contain(t, errors.Join(errs...).Error(), "db1 and db2 match the same VM", "the name of db3")
+	must.Contain(t, errors.Join(errs...).Error(), "db1 and db2 match the same VM", "the name of host db3")
 }
 
 func TestAdoptRejectsInvalidVMInput(t *testing.T) {

@@ -181,9 +181,9 @@ func (a *app) send(ctx context.Context, c apiCall, out any) error {
 	case staleBody != nil:
 		return a.decodeForOutput(staleBody, out)
 	case wasSent && c.changesState() && !hasBetterError:
-		return withFailures("the outcome is unknown, because the request was sent but no response arrived\n"+
-			"The request may have been executed. "+
-			"Check `witnessctl events` and the current state before you run the command again.",
+		return withFailures("the outcome is unknown, because the request was sent but got no response\nThe request "+
+			"may have been executed. Check `witnessctl events` and the current state before you run the command "+
+			"again.\nDetails:",
 			failures)
 	case staleErr != nil:
 		return staleErr

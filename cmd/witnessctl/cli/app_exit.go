@@ -121,8 +121,8 @@ func summarizeAPIError(e *api.Error) string {
 	case e.Code == api.CodeUnconfirmed:
 		return "the power action failed or is unconfirmed. The host may be on or off. Details: " + e.Error()
 	case e.Code == api.CodeInvalid && strings.HasSuffix(e.Message, "unknown query parameter"):
-		return "the witness does not support an option of this command. Check that witnessctl and the witness have " +
-			"the same version. Details: " + e.Error()
+		return "the witness does not support an option of this command. It may run an older version than witnessctl. " +
+			"Compare the versions with `witnessctl version`. Details: " + e.Error()
 	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
 		return "the witness rejected the value of a flag or an argument: " + e.Error()
 	}

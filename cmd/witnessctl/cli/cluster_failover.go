@@ -157,12 +157,12 @@ func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) e
 	switch {
 	case !hasOnePrimary:
 		f.report.NextSteps = append(slices.Clone(c.Health.NextSteps), api.Remedy{
-			Text: "to preview a failover that powers off the active node, run the following command. " +
-				"Replace TARGET with the member or site that should take over:",
+			Text: "the plan powers off the active node. To preview it, replace TARGET with the member or site that " +
+				"should take over:",
 			Command: "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
 		})
-		return failoverRefusal("this command cannot fail over %s. It is a corosync cluster, so Pacemaker decides "+
-			"where its resources run. Use the cluster's recovery plan instead", c.Name)
+		return failoverRefusal("this command cannot fail over cluster %s. It is a corosync cluster, so Pacemaker "+
+			"decides where its resources run. Fail over with the cluster's recovery plan instead", c.Name)
 	case hasActivePrimary(c):
 		if err := f.fencePrimary(ctx, view); err != nil || f.dryRun {
 			return err
@@ -221,7 +221,7 @@ func explainStep(name string) api.Remedy {
 func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
 	c := &view.Cluster
 	switchover := []api.Remedy{{
-		Text:    "alternatively, move the primary gracefully with a switchover:",
+		Text:    "to move the primary gracefully instead, run a switchover:",
 		Command: "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
 	}}
 	// A user who may not see the host gets no fence paths. In that case only the witnesses check
@@ -239,13 +239,13 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended",
 			c.Name)
 	case !witness.AllKinds.Of(&c.Policy).UsesFenceDevices(&c.Policy):
-		return switchover, failoverRefusal("cannot fail over %s with this command. The cluster has the setting "+
-			"`fencing: %s`, so Quorate cannot power off the primary's host",
+		return switchover, failoverRefusal("this command cannot fail over cluster %s. It would have to power off the "+
+			"primary's host, but the cluster has the setting `fencing: %s`",
 			c.Name, c.Policy.Fencing)
 	case !canFence && slices.ContainsFunc(paths, func(p api.FencePathView) bool { return p.Status == "storage" }):
-		return switchover, failoverRefusal("cannot fail over %s with this command. No device can power off the "+
-			"primary's host %s. Quorate can only block the host's access to Ceph (storage fencing), and does so "+
-			"automatically if the primary loses its lease", c.Name, c.PrimaryHost)
+		return switchover, failoverRefusal("this command cannot fail over cluster %s. The primary runs on host %s, "+
+			"and no fence device can power that host off. Quorate can only block the host's access to Ceph. It does "+
+			"so automatically if the primary loses its lease", c.Name, c.PrimaryHost)
 	case !canFence:
 		check := api.Remedy{
 			Text:    "to see the fence devices and their errors:",
@@ -256,13 +256,11 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 				c.Name, c.PrimaryHost)
 	case view.Forecast.Outcome != forecast.Failover:
 		return append(slices.Clone(c.Health.NextSteps), explainStep(c.Name)),
-			failoverRefusal("cannot fail over %s. A manual failover must pass the same checks as an automatic one. "+
-				"If the primary's host %s failed now, no replica would be promoted. %s",
-				c.Name, c.PrimaryHost, forecastReason(view.Forecast.Summary))
+			failoverRefusal("cannot fail over cluster %s, because no replica would be promoted. %s",
+				c.Name, forecastReason(view.Forecast.Summary))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
-		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. The cluster "+
-			"has the status `suspect` for a different reason: %s. Pass --force to power off the primary's host %s "+
-			"anyway",
+		return switchover, failoverRefusal("no failover was started, because the primary %s has not failed. The "+
+			"witnesses report a different problem: %s. To fail over anyway, pass --force, which powers off host %s",
 			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
@@ -508,15 +506,15 @@ func (f *failoverRun) checkOutcome(c *adminapi.ClusterView) (isOver bool, err er
 		if time.Now().Before(f.leaseDeadline) {
 			return false, nil
 		}
-		return true, f.unconfirmedError(fmt.Sprintf("The primary %s is still renewing its lease, so the host %s is "+
-			"probably running. Check that the fence device works and controls this host", c.Primary, r.Host))
+		return true, f.unconfirmedError(fmt.Sprintf("The primary %s is still renewing its lease, so its host is "+
+			"probably running. Check that the fence device works, and that it controls host %s", c.Primary, r.Host))
 	case !hasActivePrimary(c) || !isReady:
 		return false, nil
 	case c.Primary == r.PreviousPrimary && c.Epoch == r.Epoch:
 		return true, fmt.Errorf("cluster %s did not fail over. %s is still the primary", c.Name, c.Primary)
 	case c.Primary == r.PreviousPrimary:
-		return true, fmt.Errorf("%s did not fail over to a replica. The old primary %s lost the primary role, but "+
-			"then became the primary again", c.Name, c.Primary)
+		return true, fmt.Errorf("cluster %s did not fail over. Member %s lost the primary role, but then became the "+
+			"primary again. Run `witnessctl events` to see what happened", c.Name, c.Primary)
 	}
 	r.Primary = c.Primary
 	r.Epoch = c.Epoch

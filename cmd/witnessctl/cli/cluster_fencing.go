@@ -173,9 +173,9 @@ func (t *fencingTest) planTest(ctx context.Context) (*fencingReport, error) {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("cannot test the fencing of cluster %s automatically. It is a corosync cluster, so "+
-			"Quorate cannot move its resources off a node before the power-off. Test one node at a time by hand. Put "+
-			"the node in standby, and then run `witnessctl fence reboot HOST`", t.cluster)
+		return nil, fmt.Errorf("cannot test the fencing of cluster %s automatically. Quorate cannot move the "+
+			"resources of a corosync cluster. Test one node at a time manually: put the node in standby, and then "+
+			"run `witnessctl fence reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Primary}
 	var last []fencingHost
@@ -292,9 +292,9 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 		h.Result = fencingFailed
 		return &exitError{
 			ExitUnconfirmed,
-			fmt.Errorf("the test could not confirm that %[2]s lost power. No witness saw the host go down. "+
-				"The fence device %[1]s may have powered off a different machine instead. Check that the witnesses "+
-				"can reach %[2]s, and that the fence device is set up for the right machine. Then repeat this command",
+			fmt.Errorf("the test could not confirm that %[2]s lost power, because no witness saw it go down. The "+
+				"fence device %[1]s may have powered off a different machine, so check the device's settings. Also "+
+				"check that the witnesses can reach %[2]s. Then repeat this command",
 				strings.Join(h.Devices, ", "), h.Host),
 		}
 	}

@@ -109,8 +109,9 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 			if change.Maintenance {
 				mode = "on"
 			}
-			return fmt.Errorf("maintenance mode is now %s for cluster %s, but some agents have not confirmed this. "+
-				"Check that witness-agent is running on the hosts of these members: %s. Then repeat the command",
+			return fmt.Errorf("maintenance mode is now %s for cluster %s, but some agents have not confirmed the "+
+				"change. No confirmation came from: %s. Check that witness-agent is running there, and then repeat "+
+				"the command",
 				mode, change.Cluster, names)
 		}
 	}

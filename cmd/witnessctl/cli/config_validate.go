@@ -215,8 +215,8 @@ func validateOffline(source *manifest.Manifest) error {
 	}
 	err := invalidConfigError(errs)
 	if slices.ContainsFunc(errs, func(f api.ConfigError) bool { return f.Missing != "" }) {
-		err.Explain = "The configuration refers to undefined objects, such as hosts. If they are defined in other " +
-			"files, pass those files too. If they are already configured on the witnesses, add --online."
+		err.Explain = "Only the given files were checked. If another file defines the missing object, pass that file " +
+			"too. If the object is already configured on the witnesses, add --online."
 	}
 	return err
 }

@@ -233,8 +233,8 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 			fmt.Fprintf(w, "Add this DS record to the parent zone:\n  %s\n", k.DS)
 		case k.DS != "" && k.Stage == "incoming":
 			// If the DS record were added too early, resolvers would treat the zone as forged.
-			writeLinesf(w, "Do not add the DS record yet, or DNSSEC validation could fail. Wait %s, and then add "+
-				"this DS record to the parent zone: %s\n", formatSeconds(k.SecondsLeft), k.DS)
+			writeLinesf(w, "Wait %s before you add the DS record to the parent zone. Adding it earlier could break "+
+				"DNSSEC validation. The record is: %s\n", formatSeconds(k.SecondsLeft), k.DS)
 		}
 	}
 }

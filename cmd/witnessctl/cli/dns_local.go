@@ -23,9 +23,8 @@ func (a *app) testLocalMachine(
 	ctx context.Context, answer authoritativeAnswer, watch time.Duration,
 ) ([]resolverReport, error) {
 	if answer.cluster == "" {
-		return nil, fmt.Errorf("cannot use --local with %s. "+
-			"--local requires the DNS name of a cluster's primary (primary.CLUSTER.ZONE), "+
-			"or a CNAME that points to that name",
+		return nil, fmt.Errorf("--local works only with the DNS name of a cluster's primary. Use "+
+			"primary.CLUSTER.ZONE or a CNAME for that name, instead of %s",
 			answer.name)
 	}
 	endpoints, err := a.nonPrimaryEndpoints(ctx, answer)

@@ -37,8 +37,8 @@ func (a *app) requestPowerAction(op string) func(*cobra.Command) action {
 		c.Flags().BoolVar(&request.DryRun, "dry-run", false, "show whether each safety rule would allow the request, "+
 			"and change nothing")
 		c.Flags().StringVar(&request.Requester, "requester", "",
-			"send the request on behalf of the given cluster node. The node must be either the primary or a corosync "+
-				"node that has the quorum device's vote")
+			"cluster node for which you send the request. It must be the primary. In a corosync cluster, it must "+
+				"have the quorum device's vote")
 		startTimeout := c.Flags().Duration("start-timeout", 0,
 			"cancel the request if it has not started within the given duration (default 30s)")
 		var yes bool
@@ -273,9 +273,9 @@ func (a *app) awaitRequest(ctx context.Context, timeout time.Duration, body *adm
 				a.printActionProgress(&next)
 			}
 		case ctx.Err() != nil:
-			return fmt.Errorf("the command was interrupted, but request %d continues. "+
-				"Cancel it with `witnessctl fence cancel %[1]d` if it has not started, "+
-				"or follow it with `witnessctl events --follow`", id)
+			return fmt.Errorf("the command was interrupted, but request %d was not canceled. To follow the request, "+
+				"run `witnessctl events --follow`. To cancel it before it starts, run `witnessctl fence cancel "+
+				"%[1]d`", id)
 		default:
 			// The Raft leader may be changing, so the poll is repeated soon.
 			retry.Sleep(ctx, min(left, time.Second))

@@ -161,9 +161,8 @@ func (a *app) waitForDrillResult(ctx context.Context, execution uint64) {
 		}
 		retry.Sleep(ctx, 100*time.Millisecond)
 	}
-	fmt.Fprintln(a.err, "The drill has ended, but its result may not be saved yet. "+
-		"The report may therefore not be ready.\nCheck the witnesses with `witnessctl status`, and the result with "+
-		"`witnessctl drill history`.")
+	fmt.Fprintln(a.err, "The drill has ended, but its result and report may not be available yet.\nRun `witnessctl "+
+		"drill history` to see the result. If it is missing, check the witnesses with `witnessctl status`.")
 }
 
 // skipDrill runs `drill skip`. It looks up the next scheduled run of a drill, and asks the

@@ -399,9 +399,8 @@ func (a *app) followExecution(
 		case err == nil:
 			*body = next
 		case ctx.Err() != nil:
-			return fmt.Errorf("the command was interrupted, but execution %d (a run of a plan or drill) is still "+
-				"running. Check it with `witnessctl execution show %[1]d`, or stop it with `witnessctl execution "+
-				"abort %[1]d`",
+			return fmt.Errorf("the command was interrupted, but the plan or drill is still running. To check it, run "+
+				"`witnessctl execution show %d`. To stop it, run `witnessctl execution abort %[1]d`",
 				id)
 		case apiErrorCode(err) != "" && apiErrorCode(err) != api.CodeNoQuorum && apiErrorCode(err) != api.CodeExhausted:
 			return err

@@ -172,13 +172,13 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key, csvPath string) err
 		return &exitError{
 			ExitUnconfirmed,
 			errors.New("cannot verify the report, because it is signed with a key that is not trusted. This can " +
-				"happen after a witness is replaced. Update your --keys file with `witnessctl audit keys -o json`, " +
-				"or download the report again"),
+				"happen after a witness is replaced. Update your --keys file with `witnessctl audit keys -o json`. " +
+				"If the error remains, download the report again"),
 		}
 	}
 	return &exitError{
 		ExitUnconfirmed,
-		fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, but the report has "+
-			"only %d. There is no sign that the report was modified", len(result.SignedBy)),
+		fmt.Errorf("cannot verify the report, because too few trusted witnesses signed it. It needs 2 trusted "+
+			"signatures, but has only %d. There is no sign that the report was modified", len(result.SignedBy)),
 	}
 }

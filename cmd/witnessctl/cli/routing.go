@@ -121,7 +121,7 @@ func writeRouting(w io.Writer, body *api.RoutingBody) {
 	for _, speaker := range body.Speakers {
 		if speaker.State == api.BGPDown {
 			fmt.Fprintf(w, "The BGP speaker of witness %s has a problem.\n    %s\n",
-				speaker.Witness, escape.Line(speaker.Error))
+				speaker.Witness, joinSentences(speaker.Error))
 		}
 	}
 	for _, group := range body.Anycast {
@@ -130,6 +130,11 @@ func writeRouting(w io.Writer, body *api.RoutingBody) {
 	for _, s := range body.SentinelNames {
 		fmt.Fprintf(w, "Sentinel name %s: cluster %s, primary %s\n", s.Name, s.Cluster, cmp.Or(s.Primary, "none"))
 	}
+}
+
+// joinSentences escapes a text from a witness, and turns its lines into sentences on a single line.
+func joinSentences(text string) string {
+	return strings.NewReplacer(`.\n`, ". ", `\n`, ". ").Replace(escape.Line(text))
 }
 
 // writeServiceAddresses prints a table of the addresses, followed by what each check has found.
@@ -156,7 +161,7 @@ func writeSessions(w io.Writer, routers []api.RouterStatus) {
 	t := &table{head: []string{"Router", "Site", "Address", "Witness", "Session", "Routes", "Last error"}}
 	for _, router := range routers {
 		for _, s := range router.Sessions {
-			state, routes, lastError := s.State, "-", s.LastError
+			state, routes, lastError := s.State, "-", joinSentences(s.LastError)
 			if s.State == api.BGPUp {
 				routes = fmt.Sprint(s.Announced)
 				lastError = ""

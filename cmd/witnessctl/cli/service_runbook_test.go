@@ -40,7 +40,7 @@ func TestRunbookFormatsAndSignOff(t *testing.T) {
 	fx.runCommand("apply -f testdata/services.yaml")
 	_, signOff, _ := strings.Cut(fx.runCommand("service runbook checkout"), "witnessctl service sign-off")
 	signOff, _, _ = strings.Cut(signOff, "\n")
-	must.Contain(t, fx.runCommand("service sign-off checkout 0 --reason guessed"), "is not its current revision")
+	must.Contain(t, fx.runCommand("service sign-off checkout 0 --reason guessed"), "is not the current one")
 	must.Contain(t, fx.runCommand("service sign-off"+signOff+" --by anna"),
 		"of the runbook for service checkout is signed off")
 	must.Contain(t, fx.runCommand("service runbook checkout --format html"), "<!DOCTYPE html>", "signed off by anna")

@@ -71,9 +71,9 @@ func (w *witnessSetup) checkCanSetUp() error {
 		if filepath.Base(name) == daemonFile && !hasName {
 			continue
 		}
-		errs = append(errs, fmt.Errorf("%s already exists, so this machine is already a witness. If the existing "+
-			"witness is no longer used, move the file away. To keep the existing witness, choose another directory "+
-			"for the new one with --dir",
+		errs = append(errs, fmt.Errorf("%s already exists, so this machine is already a witness. To replace a "+
+			"witness that is no longer used, move this file away. To add a second witness on this machine, choose "+
+			"another directory with --dir",
 			name))
 	}
 	return errors.Join(append(errs, w.checkAddressIsLocal())...)
@@ -229,8 +229,8 @@ func (a *app) startWitnessAndWait(
 			return nil
 		}
 		if now := time.Now(); now.Sub(began) > timeout {
-			return fmt.Errorf("%s is running, but is not ready after %s. It may still become ready. "+
-				"Run `witnessctl doctor` for a diagnosis. Last error: %w", w.Name, timeout, err)
+			return fmt.Errorf("%s is running, but is not ready after %s. Reason: %w\nThe witness may still become "+
+				"ready. Run `witnessctl doctor` for a diagnosis", w.Name, timeout, err)
 		} else if now.Sub(lastReport) > 10*time.Second {
 			lastReport = now
 			a.printProgress("  still waiting after %s: %v", now.Sub(began).Round(time.Second), err)

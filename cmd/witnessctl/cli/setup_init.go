@@ -344,8 +344,8 @@ func (o *initOptions) writeNextSteps(w io.Writer, report *initReport) {
 		return
 	}
 	fmt.Fprintln(w,
-		"Copy each directory listed below to /etc/quorate on that witness's machine. "+
-			"Delete the local copy afterward.\nThen start witnessd on each machine:")
+		"Each witness has its own directory, listed below. Copy that directory to /etc/quorate on the witness's "+
+			"machine.\nThen delete the local copy, and start witnessd on that machine.")
 	fmt.Fprintln(w)
 	for _, n := range report.Witnesses {
 		fmt.Fprintf(w, "  %s → %s (%s)\n", n.Dir, n.Name, n.Address)

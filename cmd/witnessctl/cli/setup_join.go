@@ -210,8 +210,9 @@ func requestJoin(ctx context.Context, token *pki.JoinToken, request enroll.JoinR
 		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
 			return nil, &exitError{
 				ExitRefused,
-				fmt.Errorf("cannot join through %s, because that server cannot be trusted. The server returned a CA "+
-					"certificate that does not match the invitation token", server),
+				fmt.Errorf("cannot join through %s, because that server cannot be trusted. Its CA certificate does "+
+					"not match the invitation token. Check that this address belongs to the witness cluster that "+
+					"issued the token", server),
 			}
 		case err == nil:
 			return got, nil

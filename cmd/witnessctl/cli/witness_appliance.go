@@ -210,9 +210,10 @@ func (a *app) confirmTrial(ctx context.Context, trial *hw.Trial, force bool) (ad
 	lastPrinted := ""
 	for {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.SettingsTrialBody{}, errors.New("the command stopped waiting, so it is unknown whether " +
-				"the new settings were kept. The appliance automatically rolls back settings that were not confirmed " +
-				"in time. To see the outcome, check `witnessctl events` and the appliance's console")
+			return adminapi.SettingsTrialBody{}, errors.New("it is unknown whether the appliance kept the new " +
+				"settings. The command stopped waiting for the result. The appliance rolls the settings back unless " +
+				"they were confirmed in time. To see the outcome, check `witnessctl events` and the appliance's " +
+				"console")
 		}
 		var body adminapi.SettingsTrialBody
 		var apiErr *api.Error

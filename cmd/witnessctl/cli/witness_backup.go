@@ -167,8 +167,8 @@ func (a *app) printBackup(b *backup.Backup, file string) error {
 			b.Incarnation+1)
 		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.FeatureLevel)
 		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
-		signed := "NOT SIGNED, so the backup's origin cannot be verified. The backup was made before the witness had " +
-			"registered its signing key"
+		signed := "NOT SIGNED, so the backup's origin cannot be verified. The witness had no registered signing key " +
+			"when it made the backup"
 		if b.Signature != nil {
 			signed = "signed with key " + b.Signature.KeyID + " (check the signature with `witnessctl backup verify`)"
 		}
@@ -238,8 +238,8 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 				clusters, hosts, storedKeys, events, secrets)
 			if !out.Trusted {
 				writeLine(w, "The origin of the backup was not verified. Anyone who knows the public backup key "+
-					"could have created this file.\nTo verify that a witness signed the backup, "+
-					"save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
+					"could have created this file.\nTo verify the origin, save the output of `witnessctl audit keys "+
+					"-o json` in a file. Then pass that file to --keys.")
 			}
 		})
 	}

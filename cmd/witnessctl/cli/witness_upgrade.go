@@ -151,9 +151,9 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
-			return fmt.Errorf("the upgrade has stopped after waiting %s for witness %s. Either that witness has not "+
-				"rejoined with version %s, or the witness cluster is not healthy yet. The remaining witnesses were "+
-				"not upgraded. Check `witnessctl status` and the witness's console, and then run the command again",
+			return fmt.Errorf("the upgrade timed out after %s at witness %s. The witness has not rejoined with "+
+				"version %s, or the witness cluster is not healthy yet. The remaining witnesses were not upgraded. "+
+				"Check `witnessctl status` and the witness's console, and then run the command again",
 				u.witnessTimeout, name, u.version)
 		}
 	}
@@ -293,8 +293,8 @@ func (u *rollingUpgrade) installOnNextWitness(
 	if current, err := u.selectNextWitness(ctx, names, done); current == nil {
 		return nil, err
 	} else if current.Name != target.Name {
-		return nil, fmt.Errorf("%s must now be upgraded before %s. The upgrade order changed during the upload, for "+
-			"example because another witness became the Raft leader, which is upgraded last", current.Name, target.Name)
+		return nil, fmt.Errorf("the upgrade order changed during the upload, for example because of a new Raft "+
+			"leader. Witness %s must now be upgraded before %s", current.Name, target.Name)
 	}
 	switch err := appliance.send(ctx, apiCall{method: http.MethodPost, path: "/v1/update", wait: installTimeout},
 		nil); {

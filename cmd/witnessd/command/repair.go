@@ -64,8 +64,8 @@ they reject the original witness and any other copy of it.`,
 			"  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
 	operatorName := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
-	force := c.Flags().Bool("force", false, "confirm that the witness was moved to this machine, even if it has not "+
-		"detected a move. The confirmation takes effect at the witness's next start")
+	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected it. The "+
+		"confirmation takes effect at the witness's next start")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		operator := *operatorName
 		if operator == "" {
@@ -106,9 +106,9 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry to skip, from the crash message")
 	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry to skip, from the crash message")
 	c.Flags().StringSliceVar(&request.LostWitnesses, "i-have-lost", nil,
-		"names of permanently lost witnesses, separated by commas. The entry is skipped without their agreement. "+
-			"This is safe only if they always ran the same Quorate version as the other witnesses. Otherwise they "+
-			"may have applied the entry, and skipping it would lose that change")
+		"comma-separated names of permanently lost witnesses. The remaining witnesses skip the entry without them. "+
+			"This is safe only if the lost witnesses always ran the same Quorate version as the others. Otherwise a "+
+			"lost witness may have applied the entry, and skipping it would lose that change")
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command. This is possible only until the witnesses have agreed to skip the entry")
 	force := c.Flags().Bool("force", false,
@@ -128,10 +128,9 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 			return "", err
 		}
 		if !crashed && !*force {
-			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. "+
-				"An entry is skipped only after you have run skip-entry on every witness, including healthy ones. "+
-				"If entry %d crashes other witnesses, repeat this command with --force. "+
-				"With --force, %[1]s stops voting and serving clients until the entry is skipped",
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed on any Raft log entry. If entry "+
+				"%d crashes other witnesses, repeat this command with --force, because healthy witnesses must also "+
+				"agree to skip it. %[1]s then stops voting and serving clients until the entry is skipped",
 				cfg.Name, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+

@@ -109,8 +109,8 @@ until its primary reconnects.`,
 				clusterName = strings.TrimSpace(line)
 			}
 			if clusterName != cfg.Cluster {
-				return fmt.Errorf("nothing was changed, because this witness cluster is not named %q. "+
-					"Run the command again, and confirm with the value of `cluster` from witnessd.yaml", clusterName)
+				return fmt.Errorf("nothing was changed, because %q is not the name of the witness cluster. Run the "+
+					"command again, and enter the value of `cluster` from witnessd.yaml", clusterName)
 			}
 			return daemon.Recover(c.Context(), c.OutOrStdout(), cfg, lost, operatorName, now)
 		},

@@ -21,9 +21,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	ready := fencing.Readiness{Reading: d.readingOf(instance), Placement: placementOf(instance)}
 	if stateOf(instance) == types.InstanceStateNameTerminated {
-		ready.AddWarning("%s is terminated. EC2 lists a terminated instance only for a while, and fencing will fail "+
-			"after that. Set `instance_id` to the ID of the replacement instance, or remove the host from the "+
-			"configuration", d.config.InstanceID)
+		ready.AddWarning("instance %s is terminated. Fencing will fail once EC2 stops listing the instance. Set "+
+			"`instance_id` to the ID of the replacement instance, or remove the host from the configuration",
+			d.config.InstanceID)
 		return ready, nil
 	}
 	d.warnAboutRestarts(&ready, instance)
@@ -63,10 +63,10 @@ func (d *Device) warnAboutRestarts(ready *fencing.Readiness, instance *types.Ins
 	}
 	maintenance := instance.MaintenanceOptions
 	if maintenance != nil && maintenance.AutoRecovery == types.InstanceAutoRecoveryStateDefault {
-		ready.AddWarning("EC2 can boot %[1]s again after a hardware failure, because automatic recovery is on. "+
-			"Make sure that the database does not start as a writable primary at boot, "+
-			"or turn automatic recovery off with "+
-			"`aws ec2 modify-instance-maintenance-options --instance-id %[1]s --auto-recovery disabled`", id)
+		ready.AddWarning("automatic recovery is on, so EC2 can boot instance %[1]s again after a hardware failure. "+
+			"Make sure that the database does not start as a writable primary at boot. Alternatively, turn automatic "+
+			"recovery off with `aws ec2 modify-instance-maintenance-options --instance-id %[1]s --auto-recovery "+
+			"disabled`", id)
 	}
 }
 
@@ -75,9 +75,8 @@ func (d *Device) checkNotSuspended(instance *types.Instance) error {
 	switch stopReasonOf(instance) {
 	case reasonHibernated:
 		return newPermanentError("%s is hibernated, so Quorate can neither fence it nor boot it. Starting the "+
-			"instance would resume the old database process. Either terminate the instance, or shut it down fully. "+
-			"For a safe shutdown, first block its network access. Only then start the instance and stop it without "+
-			"hibernation",
+			"instance would resume the old database process. If you no longer need the instance, terminate it. To "+
+			"keep it, first block its network access. Only then start it, and stop it again without hibernation",
 			d.config.InstanceID)
 	case reasonSpotInterruption:
 		return newPermanentError("%s is an interrupted Spot Instance, so Quorate can neither fence it nor boot it. "+
@@ -114,8 +113,8 @@ func (d *Device) checkInstanceStore(ctx context.Context, instance *types.Instanc
 		return d.explainError("DescribeInstanceTypes", err)
 	}
 	if len(output.InstanceTypes) != 1 || output.InstanceTypes[0].InstanceStorageSupported == nil {
-		return fmt.Errorf("stopping the instance might erase local disks. "+
-			"EC2 did not report whether the type %q has an instance store. Try again", instance.InstanceType)
+		return fmt.Errorf("EC2 did not report whether the instance type %q has local disks (an instance store). "+
+			"Stopping the instance would erase such disks. Try again", instance.InstanceType)
 	}
 	if *output.InstanceTypes[0].InstanceStorageSupported {
 		return newPermanentError("%s cannot be fenced, because a stop would erase its instance store. "+
@@ -131,9 +130,8 @@ func (d *Device) checkSpotRequest(ctx context.Context, instance *types.Instance)
 	if instance.InstanceLifecycle != types.InstanceLifecycleTypeSpot {
 		return nil
 	}
-	unstoppable := newPermanentError("%s cannot be fenced, because EC2 cannot stop this Spot Instance. EC2 can stop "+
-		"a Spot Instance only if its Spot request is persistent and is not part of a fleet or launch group. Use an "+
-		"On-Demand Instance",
+	unstoppable := newPermanentError("%s cannot be fenced, because EC2 cannot stop this Spot Instance. Use an "+
+		"On-Demand Instance. A Spot Instance would need a persistent request, with no fleet or launch group",
 		d.config.InstanceID)
 	isInFleet := tagOf(instance, "aws:ec2:fleet-id") != "" || tagOf(instance, "aws:ec2spot:fleet-request-id") != ""
 	if isInFleet || instance.SpotInstanceRequestId == nil {
@@ -186,9 +184,8 @@ func (d *Device) checkStartPermission(ctx context.Context) error {
 func (d *Device) explainDryRun(action string, err error) error {
 	switch {
 	case err == nil:
-		return newPermanentError("the API endpoint may have executed %s, although the request was a dry run. Check "+
-			"now whether the instance was stopped or started. This endpoint does not handle dry runs as Amazon EC2 "+
-			"does. Set `url` to an endpoint of Amazon EC2, or remove `url`", action)
+		return newPermanentError("the API endpoint did not treat %s as a dry run, and may have executed it. Check "+
+			"the state of the instance now. Then set `url` to a real Amazon EC2 endpoint, or remove `url`", action)
 	case errorCode(err) == "DryRunOperation":
 		return nil
 	}

@@ -48,8 +48,11 @@ func (d *Device) explainError(action string, err error) error {
 		return metadata
 	}
 	if untrusted, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return newPermanentError("the certificate of the EC2 endpoint is not trusted. Check the clock of the "+
-			"witness. If a private CA has issued the certificate, set `ca_file`.\n%v", untrusted)
+		return newPermanentError("the certificate of the EC2 endpoint is not trusted. If a private CA has issued it, "+
+			"set `ca_file`. If it appears expired or not yet valid, check the clock of the witness.\n%v", untrusted)
+	}
+	if unsent, isUnsent := errors.AsType[*smithyhttp.RequestSendError](err); isUnsent && isPermanent(unsent.Err) {
+		return unsent.Err // A mismatch of the pinned certificate needs no further explanation.
 	}
 	response, ok := errors.AsType[smithy.APIError](err)
 	if !ok {
@@ -60,8 +63,9 @@ func (d *Device) explainError(action string, err error) error {
 	switch code {
 	case "AuthFailure", "SignatureDoesNotMatch", "InvalidClientTokenId", "RequestExpired", "OptInRequired":
 		// The message is omitted, because it can quote the request with its session token.
-		return newPermanentError("EC2 rejected the credentials (%s). Check the access key or the instance role, "+
-			"the clock of the witness, and that the region %s is enabled for the account", code, d.config.Region)
+		return newPermanentError("EC2 rejected the credentials (%s). Check the access key or the instance role. Also "+
+			"check that the clock of the witness is correct and that the region %s is enabled for the account",
+			code, d.config.Region)
 	case "UnauthorizedOperation":
 		return newPermanentError("the IAM permission ec2:%s is missing. Add it to the policy of the IAM user or role, "+
 			"and check that the resources and conditions of that policy cover %s",

@@ -58,9 +58,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		if isPermanent(err) {
 			readiness.AddError(fmt.Errorf("the VM cannot be fenced because of an error on %w", err))
 		} else if err != nil {
-			readiness.AddError(fmt.Errorf("the VM cannot be confirmed off until every hypervisor responds. "+
-				"Do not work around this by removing a hypervisor from `url` while it can run the VM. "+
-				"The check failed on %w", err))
+			readiness.AddError(fmt.Errorf("the check failed on %w. The VM cannot be confirmed off until every "+
+				"hypervisor responds. Do not remove this hypervisor from `url` as a workaround, because the VM could "+
+				"be running there", err))
 		}
 	}
 	if readiness.Ready() {
@@ -90,10 +90,10 @@ func (d *Device) addUnverifiedPrivileges(readiness *fencing.Readiness) {
 		return
 	}
 	readiness.Unverified = append(readiness.Unverified, fmt.Sprintf(
-		"the privileges to stop and start the VM were not verified, so fencing may be denied. If the hypervisors "+
-			"restrict libvirt with polkit, allow the actions `stop`, `start` and `hibernate` "+
-			"(org.libvirt.api.domain.*) for the VM %s on every hypervisor. Quorate needs `hibernate` to discard "+
-			"saved VM memory. Test a real power-off with `witnessctl cluster test-fencing`", d.vmName))
+		"the privileges to stop and start the VM were not verified, so fencing could fail. If libvirt uses polkit, "+
+			"allow three actions for VM %s on every hypervisor: `stop`, `start` and `hibernate` "+
+			"(org.libvirt.api.domain.*). Quorate needs `hibernate` to discard saved VM memory. Test a real power-off "+
+			"with `witnessctl cluster test-fencing`", d.vmName))
 }
 
 // findOnlyUnreachable returns the host name in the URI of the only hypervisor that does not respond,
@@ -167,25 +167,24 @@ func (d *Device) addWarnings(readiness *fencing.Readiness, statuses []domainStat
 			runningOn = append(runningOn, h.Label)
 		}
 		if details[i].autostart {
-			readiness.AddWarning("the VM would start again when its hypervisor boots, even after it was fenced. "+
-				"Run `virsh autostart --disable %s` on %s", name, h.Label)
+			readiness.AddWarning("autostart is enabled for the VM. A fenced VM would start again when its hypervisor "+
+				"boots. Run `virsh autostart --disable %s` on %s", name, h.Label)
 		}
 		if status.saved {
-			readiness.AddWarning("the VM could resume as an outdated primary, because libvirt has saved its memory "+
-				"to disk. To discard the saved memory, run `virsh managedsave-remove %s` on %s",
+			readiness.AddWarning("libvirt has saved the VM's memory to disk. The VM could resume from it as an "+
+				"outdated primary. To discard the saved memory, run `virsh managedsave-remove %s` on %s",
 				name, h.Label)
 		}
 		if status.isActive() && !details[i].persistent {
-			readiness.AddWarning("the VM is transient, so fencing would also remove it from its hypervisor. Quorate "+
-				"would be unable to restart the VM there. If fencing is interrupted, Quorate may also be unable to "+
-				"confirm that the VM is off. Make %s persistent on %s with `virsh define`, and use `--persistent` "+
-				"whenever you migrate it",
+			readiness.AddWarning("the VM is transient: libvirt forgets it as soon as it stops. Quorate could not "+
+				"restart the VM after fencing, and might be unable to confirm an interrupted power-off. Make VM %s "+
+				"persistent with `virsh define` on %s. Always migrate it with `--persistent`",
 				name, h.Label)
 		}
 	}
 	if len(runningOn) > 1 {
-		readiness.AddWarning("fencing would stop the VM on several hypervisors (%s), because a VM with its UUID is "+
-			"running on each of them. If one of these VMs is a copy, give the copy a new UUID",
+		readiness.AddWarning("the same VM UUID is running on several hypervisors (%s). Fencing would stop all of "+
+			"these VMs. If one of them is a copy, give the copy a new UUID",
 			strings.Join(runningOn, ", "))
 	}
 }

@@ -49,9 +49,9 @@ func (d *Device) connect(ctx context.Context, h *hypervisor) error {
 		h.disconnect()
 	}
 	if hasCode(err, golibvirt.ErrAuthFailed, golibvirt.ErrAuthCancelled, golibvirt.ErrAuthUnavailable) {
-		return newPermanentError("libvirt rejected the login. Grant the account permission for the polkit action "+
-			"org.libvirt.unix.manage. If libvirt requires SASL, use another login method, because Quorate does not "+
-			"support SASL.\n%w", err)
+		return newPermanentError("libvirt rejected the login. If libvirt uses polkit, allow the action "+
+			"org.libvirt.unix.manage for the fencing account. If libvirt requires SASL, switch to another login "+
+			"method. Quorate does not support SASL.\n%w", err)
 	}
 	return err
 }
@@ -88,9 +88,9 @@ func (h *hypervisor) call(ctx context.Context, calls func() error) error {
 		return newPermanentError("the libvirt connection is read-only, so it cannot power the VM off or on. "+
 			"Use libvirt's read-write socket.\n%w", err)
 	case hasCode(err, golibvirt.ErrAccessDenied) && !isPermanent(err): // A command explains its own denial.
-		return newPermanentError("the account lacks a privilege to read the state of the VM. Make sure that the "+
-			"polkit rules allow all of these actions: org.libvirt.api.connect.getattr, connect.read, "+
-			"connect.search-domains, domain.getattr, domain.read.\n%w", err)
+		return newPermanentError("the account lacks a privilege to read the state of the VM. Allow these polkit "+
+			"actions (prefix org.libvirt.api): connect.getattr, connect.read, connect.search-domains, "+
+			"domain.getattr, domain.read.\n%w", err)
 	}
 	return err
 }
@@ -102,7 +102,7 @@ func explainDenial(err error, action string, domain golibvirt.Domain) error {
 		return err
 	}
 	return newPermanentError("the account lacks a privilege. polkit denies org.libvirt.api.domain.%s for the VM %s. "+
-		"Check that the polkit rules on this hypervisor list both this VM and this action.\n%w",
+		"Allow this action for the VM in the polkit rules of this hypervisor.\n%w",
 		action, domain.Name, err)
 }
 

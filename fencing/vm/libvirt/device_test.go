@@ -368,7 +368,7 @@ func TestLocalSocket(t *testing.T) {
 	device := New(must.Get(vm.ParseLibvirt(settings, vm.ForFencing))(t).(*vm.LibvirtConfig))
 	must.Equal(t, must.Get(device.Read(t.Context()))(t).State, fencing.PowerOn)
 	must.Contain(t, fmt.Sprint(must.Get(device.Check(t.Context()))(t).Unverified),
-		"allow the actions `stop`", "org.libvirt.api.domain.*")
+		"on every hypervisor: `stop`", "org.libvirt.api.domain.*")
 }
 
 // readerConn is a connection that can only be read.

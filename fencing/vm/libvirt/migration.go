@@ -55,9 +55,9 @@ func (d *Device) checkMigration(ctx context.Context, s survey) error {
 			return err
 		}
 	}
-	return newPermanentError("the VM may be running on a hypervisor that is missing from `url`. The VM has migrated "+
-		"away from %s to an unknown destination. Add the hypervisor that now runs the VM to `url`. If the VM is not "+
-		"running anywhere, either start it with `virsh start %s`, or confirm that it is off with `witnessctl fence "+
+	return newPermanentError("the VM has migrated away from %s to an unknown destination, and may be running there. "+
+		"Find the hypervisor that now runs the VM, and add it to the device's `url`. If the VM is not running "+
+		"anywhere, you can start it with `virsh start %s`. To leave it off instead, run `witnessctl fence "+
 		"confirm-off`", d.hypervisors[source].Label, d.vmName)
 }
 
@@ -72,8 +72,9 @@ func (d *Device) wasLastSeenOnTarget(ctx context.Context, s survey) (bool, error
 		}))
 	})
 	if err := errors.Join(errs...); err != nil {
-		return false, fmt.Errorf("cannot check whether the VM has migrated to a hypervisor that is not in `url`. "+
-			"Check the connection to the hypervisor named below.\n%w", err)
+		return false, fmt.Errorf("a query to a hypervisor failed, so Quorate cannot tell where the VM has migrated. "+
+			"The VM may be running on a hypervisor that is not in `url`. Check the connection to the hypervisor that "+
+			"failed.\n%w", err)
 	}
 	// Several hypervisors may have the same name.
 	for i, status := range s.statuses {

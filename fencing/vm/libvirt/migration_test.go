@@ -60,7 +60,7 @@ func TestVMThatMigratedToAnUnlistedHypervisorIsNotOff(t *testing.T) {
 				migrate(f.hv1, f.Hosts[2])
 
 				readiness, _ := device.Check(t.Context())
-				must.Contain(t, fmt.Sprint(readiness.Errors), "The VM has migrated away from hv1", "`url`")
+				must.Contain(t, fmt.Sprint(readiness.Errors), "the VM has migrated away from hv1", "`url`")
 				result := fencing.Off(t.Context(), hostWith(device), fencing.Timing{})
 				must.Equal(t, result.Outcome, fencing.Refused, result.Reason)
 				must.Equal(t, errors.Is(device.On(t.Context()), fencing.ErrPermanent), true)
@@ -77,7 +77,7 @@ func TestMigrationToAnUnlistedHypervisorDuringThePowerOff(t *testing.T) {
 			return fakelibvirt.Fault{}
 		})
 		result := fencing.Off(t.Context(), hostWith(f.openDevice(f.hv1)), fencing.Timing{})
-		must.Contain(t, result.Reason, "The VM has migrated away from hv1")
+		must.Contain(t, result.Reason, "the VM has migrated away from hv1")
 	})
 }
 

@@ -118,8 +118,8 @@ func (d *Device) On(ctx context.Context) error {
 		}
 	}
 	if !s.statuses[best].exists {
-		return newPermanentError("the VM cannot be started, because it was transient and no longer exists. " +
-			"Create it again with the tool that created it")
+		return newPermanentError("the VM no longer exists, so it cannot be started. It was transient, and libvirt " +
+			"forgets a transient VM when it stops. Recreate the VM with your provisioning tool")
 	}
 	h := d.hypervisors[best]
 	if err := d.connect(ctx, h); err != nil {

@@ -249,7 +249,7 @@ func (d *Device) explainPartialStop(s survey, err error) error {
 		return err
 	}
 	return fmt.Errorf("the VM has been stopped on %s, but it is not confirmed off until %s responds. A second "+
-		"instance of the VM could be running on a hypervisor that does not respond.\n%w",
+		"instance of the VM could be running there.\n%w",
 		strings.Join(stoppedOn, " and "), strings.Join(failed, " and "), err)
 }
 

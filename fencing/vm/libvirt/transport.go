@@ -29,8 +29,8 @@ func (d *Device) dialHost(ctx context.Context, host vm.LibvirtHost) (net.Conn, e
 		return d.Dial(ctx, "tcp", host.Address)
 	}
 	if err := fencing.ResolveAndCheckAddress(ctx, "localhost"); err != nil {
-		return nil, newPermanentError("fencing through a local libvirt socket on the witness is not allowed. " +
-			"To allow it, set `fencing: {allow_local: true}` in witnessd.yaml")
+		return nil, newPermanentError("this witness is not allowed to use its local libvirt socket for fencing. To " +
+			"allow it, set `fencing: {allow_local: true}` in witnessd.yaml")
 	}
 	return d.Dial(ctx, "unix", host.Socket)
 }
@@ -61,8 +61,9 @@ func openSSHStream(conn net.Conn, config *vm.LibvirtConfig, host vm.LibvirtHost)
 			"Check `user`, and `client_key` or `password`", config.User)
 	}
 	if _, ok := errors.AsType[*ssh.AlgorithmNegotiationError](err); ok {
-		return nil, newPermanentError("the witness and the hypervisor's SSH server have no algorithm in common. "+
-			"Check that `host_keys` has a current key of the hypervisor.\n%w", err)
+		return nil, newPermanentError("the witness and the hypervisor's SSH server have no algorithm in common. The "+
+			"witness accepts only the key types in `host_keys`. Check that this setting contains a current host key "+
+			"of the hypervisor.\n%w", err)
 	}
 	if err != nil {
 		return nil, err

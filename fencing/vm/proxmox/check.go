@@ -41,9 +41,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready.AddError(o.checkStoppable(vmid))
 	// While HA is disarmed, the status reports no HA resource, but the list of guests still does.
 	if haState := d.location.HAState; o.status.isHAResource() || (haState != "" && haState != "ignored") {
-		ready.AddWarning("VM %d is an HA resource, so Proxmox VE restarts it on another node if its node fails. This "+
-			"could bring back an old primary after a failover. In addition, fencing an HA resource can take 30 s. To "+
-			"remove the VM from HA, run `ha-manager remove vm:%[1]d`", vmid)
+		ready.AddWarning("VM %d is an HA resource. If its node fails, Proxmox VE restarts the VM on another node, "+
+			"which could bring back an old primary. Fencing an HA resource can also take 30 s. To remove the VM from "+
+			"HA, run `ha-manager remove vm:%[1]d`", vmid)
 	}
 	if config.textOf("onboot") == "1" {
 		ready.AddWarning("VM %d starts whenever its node boots, even if it was fenced. "+
@@ -54,8 +54,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 			"quickly and never starts the VM", vmid, script)
 	}
 	if err := d.checkBackupJobs(ctx, &ready); err != nil {
-		ready.AddWarning("Quorate cannot tell whether a backup job includes VM %d. A VM cannot be fenced during its "+
-			"backup, so check the backup jobs in Proxmox VE yourself. Reading the list of jobs failed.\n%v",
+		ready.AddWarning("Quorate cannot read the list of backup jobs. A VM cannot be fenced during its backup, so "+
+			"check in Proxmox VE whether a job includes VM %d.\n%v",
 			vmid, err)
 	}
 	return ready, nil
@@ -96,13 +96,14 @@ func checkEndpoints(ready *fencing.Readiness, probes []probeResult, reported err
 		case first == nil:
 			first = &probe
 		case probe.membership.cluster != first.membership.cluster:
-			ready.AddError(fmt.Errorf("the wrong VM could be fenced, because %s and %s belong to different Proxmox "+
-				"VE clusters. List only the nodes of one cluster in `url`", first.endpoint.host, probe.endpoint.host))
+			ready.AddError(fmt.Errorf("the nodes %s and %s belong to different Proxmox VE clusters. The wrong VM "+
+				"could be fenced. In `url`, keep only the nodes of the cluster that runs this "+
+				"VM", first.endpoint.host, probe.endpoint.host))
 		}
 	}
 	if len(probes) == 1 && first != nil && len(first.membership.online) > 1 {
-		ready.AddWarning("Fencing would fail if %s went down, because `url` lists only that node. Add the other nodes "+
-			"of the Proxmox VE cluster to `url`", first.endpoint.host)
+		ready.AddWarning("`url` lists only one node, %s. Fencing would fail if that node went down. Add the other "+
+			"nodes of the Proxmox VE cluster to `url`", first.endpoint.host)
 	}
 }
 
@@ -157,8 +158,8 @@ func (d *Device) checkBackupJobs(ctx context.Context, ready *fencing.Readiness) 
 			verdict = "may be impossible to fence"
 			locked = fmt.Sprintf("every VM in the pool %q. Quorate cannot see whether this VM is in the pool", job.Pool)
 		}
-		ready.AddWarning("VM %d %s during scheduled backups. The backup job %s (schedule %q) "+
-			"locks %s. Exclude the VM from the job, and back up only the database instead of the whole VM",
+		ready.AddWarning("VM %d %s during scheduled backups. The backup job %s (schedule %q) locks %s. Exclude the "+
+			"VM from the job, and use database backups instead",
 			guest.VMID, verdict, job.ID, job.Schedule, locked)
 	}
 	return nil

@@ -223,8 +223,8 @@ func (d *Device) locateVM(ctx context.Context) (*location, error) {
 		return nil, err
 	}
 	if uuid := config.smbiosUUID(); uuid != d.config.UUID {
-		return nil, fmt.Errorf("%w: wrong machine. VM %d (%s) has the UUID %q, which differs from the setting "+
-			"`uuid`. The VMID may have been reused for a different VM. Correct `vmid` or `uuid`",
+		return nil, fmt.Errorf("%w: VM %d (%s) appears to be the wrong machine. Its UUID is %q, but the device's "+
+			"`uuid` has another value. The VMID may have been reused for a different VM. Correct `vmid` or `uuid`",
 			fencing.ErrPermanent, vmid, config.textOf("name"), uuid)
 	}
 	return &location{resource: guests[i], config: config}, nil

@@ -177,9 +177,9 @@ func (o observation) checkStoppable(vmid int) error {
 			"cancel that task. If no task is running, run `qm unlock %[1]d`", vmid, o.status.Lock)
 	case o.wasKilled:
 		// More stop tasks would push the evidence out of the node's task list.
-		return fmt.Errorf("VM %d may still be writing to its disk. During an earlier stop, Proxmox VE sent SIGKILL "+
-			"to QEMU without checking that the process exited. Verify on the node that the process is gone, and "+
-			"then run `witnessctl fence confirm-off`", vmid)
+		return fmt.Errorf("VM %d was killed, but may still be writing to its disk. Proxmox VE sent SIGKILL to its "+
+			"QEMU process and did not check that the process exited. Verify on the node that the process is gone, "+
+			"and then run `witnessctl fence confirm-off`", vmid)
 	case o.status.HA.State == "error":
 		return fmt.Errorf("VM %d cannot be fenced because its HA resource is in the state `error`. "+
 			"To clear the error and stop the VM, run `ha-manager set vm:%[1]d --state disabled`", vmid)
@@ -188,6 +188,6 @@ func (o observation) checkStoppable(vmid int) error {
 }
 
 func hibernationError(vmid int) error {
-	return fmt.Errorf("VM %d is hibernated, so it is not off and would resume from its saved memory when started. To "+
-		"discard the saved memory, run `qm unlock %[1]d` and `qm set %[1]d --delete vmstate`", vmid)
+	return fmt.Errorf("VM %d is hibernated, which does not count as off. It would resume from its saved memory at "+
+		"the next start. To discard the saved memory, run `qm unlock %[1]d` and `qm set %[1]d --delete vmstate`", vmid)
 }

@@ -58,12 +58,11 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 
 func (c *readinessCheck) addUnknown(subject string, err error) {
 	if fault, ok := faultOf(err).(*types.NoPermission); ok {
-		c.result.AddWarning("it is unknown whether %s. The vSphere account lacks the privilege %s. To allow this "+
-			"check, give the account the role Read-only on the vSphere object "+
-			"concerned", subject, describePrivilege(fault))
+		c.result.AddWarning("Quorate cannot check whether %s. The vSphere account lacks the privilege %s. Give the "+
+			"account the role Read-only on the affected object", subject, describePrivilege(fault))
 		return
 	}
-	c.result.AddWarning("it is unknown whether %s.\n%v", subject, err)
+	c.result.AddWarning("Quorate cannot check whether %s.\n%v", subject, err)
 }
 
 // checkRuntime reports the problems that the status of the VM shows.
@@ -85,8 +84,8 @@ func (c *readinessCheck) checkRuntime() {
 		c.result.AddWarning("the VM cannot be powered on. %v", errMethodDisabled)
 	}
 	if c.vm.runtime.Question != nil {
-		c.result.AddWarning("a power-off may fail, because the VM is waiting for the answer to a vSphere question. " +
-			"Answer the question in the vSphere Client")
+		c.result.AddWarning("the VM has a pending question in vSphere, so a power-off may fail. Answer the question " +
+			"in the vSphere Client")
 	}
 }
 
@@ -160,8 +159,8 @@ func (c *readinessCheck) checkHost(ctx context.Context) (err error) {
 		return entry.Key.Value == c.vm.ref.Value && strings.EqualFold(entry.StartAction, "powerOn")
 	})
 	if startsVM && valueOf(valueOf(config.Defaults).Enabled) {
-		c.result.AddWarning("after fencing, the VM would start again when its ESXi host boots, because autostart is " +
-			"enabled. Disable autostart for the VM, or make sure that the database does not start as a primary at boot")
+		c.result.AddWarning("autostart is enabled for the VM. A fenced VM would start again when its ESXi host " +
+			"boots. Disable autostart for the VM, or make sure that the database does not start as a primary at boot")
 	}
 	return nil
 }
@@ -188,9 +187,9 @@ func (c *readinessCheck) checkHA(ctx context.Context) error {
 	}
 	restarts, err := c.session.wouldHARestart(ctx, c.vm)
 	if restarts {
-		c.result.AddWarning("vSphere HA would restart the VM if its host failed, even after a replica was promoted. " +
-			"Add a VM override that sets the restart priority to Disabled, " +
-			"or make sure that the database does not start as a primary at boot")
+		c.result.AddWarning("vSphere HA is enabled for the VM. If its host fails, vSphere HA would restart the VM, " +
+			"even after a replica was promoted. Add a VM override that sets the restart priority to Disabled. " +
+			"Alternatively, make sure that the database does not start as a primary at boot")
 	}
 	return err
 }

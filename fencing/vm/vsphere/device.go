@@ -106,8 +106,8 @@ func (d *Device) On(ctx context.Context) error {
 	if err := d.switchPower(ctx, current.ref, poweredOff); err != nil && !errors.Is(err, fencing.ErrAlreadyInState) {
 		return err
 	}
-	return errors.New("the VM is not powered on yet. It was suspended, so Quorate had to discard its saved " +
-		"memory first. Power the VM on again")
+	return errors.New("the VM is not powered on yet. It was suspended, so this attempt only discarded its saved " +
+		"memory. The next attempt will boot the VM")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.

@@ -17,7 +17,7 @@ import (
 var (
 	errEmptyResponse = errors.New("the server's response contains no result")
 
-	errFreeLicense = errors.New("the VM cannot be fenced, because the license of its ESXi host refuses API commands. " +
+	errFreeLicense = errors.New("the ESXi host's license does not allow API commands, so the VM cannot be fenced. " +
 		"Assign a license that includes the vSphere API")
 	errMethodDisabled = errors.New("vCenter has disabled this power command for this VM. " +
 		"A backup or replication job may have locked the VM. Wait for the job to end, or remove the lock")

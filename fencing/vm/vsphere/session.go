@@ -140,8 +140,9 @@ func (s *session) checkStandalone(ctx context.Context) error {
 		return err
 	}
 	if manager := property[string](host, path); manager != "" {
-		return fmt.Errorf("%w: the VM cannot be fenced through this ESXi host. The vCenter at %s manages the host, "+
-			"and could move the VM to another host. Set `url` to that vCenter", fencing.ErrPermanent, manager)
+		return fmt.Errorf("%w: `url` points to an ESXi host that vCenter manages. Quorate does not fence through "+
+			"such a host, because vCenter could move the VM to another host. Set `url` to the vCenter at "+
+			"%s", fencing.ErrPermanent, manager)
 	}
 	return nil
 }

@@ -241,13 +241,13 @@ func TestSimulatorRefusedCommands(t *testing.T) {
 
 func TestSimulatorBadInputSwitchesNothing(t *testing.T) {
 	for want, change := range map[string]func(*simulation){
-		"refused the login":      func(s *simulation) { s.settings["password"] += "x" },
-		"pinned fingerprint":     func(s *simulation) { s.settings["cert_sha256"] = strings.Repeat("0", 64) },
-		"is not trusted":         func(s *simulation) { delete(s.settings, "cert_sha256") },
-		"is not the BIOS UUID":   func(s *simulation) { s.settings["uuid"] = s.vm.Config.Uuid },
-		"2 VMs have":             func(s *simulation) { s.other.Config.InstanceUuid = s.vm.Config.InstanceUuid },
-		"Fault Tolerance":        func(s *simulation) { s.vm.Runtime.FaultToleranceState = "running" },
-		"192.0.2.10 manages the": func(s *simulation) { s.vmHost().Summary.ManagementServerIp = "192.0.2.10" },
+		"refused the login":     func(s *simulation) { s.settings["password"] += "x" },
+		"pinned fingerprint":    func(s *simulation) { s.settings["cert_sha256"] = strings.Repeat("0", 64) },
+		"is not trusted":        func(s *simulation) { delete(s.settings, "cert_sha256") },
+		"not the BIOS UUID":     func(s *simulation) { s.settings["uuid"] = s.vm.Config.Uuid },
+		"2 VMs have":            func(s *simulation) { s.other.Config.InstanceUuid = s.vm.Config.InstanceUuid },
+		"Fault Tolerance":       func(s *simulation) { s.vm.Runtime.FaultToleranceState = "running" },
+		"vCenter at 192.0.2.10": func(s *simulation) { s.vmHost().Summary.ManagementServerIp = "192.0.2.10" },
 	} {
 		t.Run(want, func(t *testing.T) {
 			s := startESXi(t)
@@ -286,7 +286,7 @@ func TestSimulatorCheck(t *testing.T) {
 		},
 		"privileges unknown": {
 			change:      func(s *simulation) { s.faults["HasPrivilegeOnEntities"] = &types.NotSupported{} },
-			wantWarning: "unknown whether the account is allowed",
+			wantWarning: "cannot check whether the account is allowed",
 		},
 		"HA by default": {
 			change:      func(s *simulation) { s.enableHA("medium", "clusterRestartPriority") },

@@ -95,15 +95,15 @@ func (s *session) findByUUID(ctx context.Context) (reference, error) {
 	}
 	switch matches := found.Returnval; len(matches) {
 	case 0:
-		return reference{}, fmt.Errorf("%w: no VM with the instance UUID %s was found. Check that `uuid` is not "+
-			"the BIOS UUID, and that the account has a role on the VM. If the VM was restored from a backup, its "+
-			"instance UUID may have changed",
+		return reference{}, fmt.Errorf("%w: vSphere found no VM with the instance UUID %s. Check that `uuid` is the "+
+			"instance UUID, not the BIOS UUID. Restoring a VM from a backup can change its instance UUID. Also check "+
+			"that the account has a role on the VM",
 			fencing.ErrPermanent, s.config.UUID)
 	case 1:
 		return matches[0], nil
 	default:
-		return reference{}, fmt.Errorf("%w: the instance UUID is ambiguous, because %d VMs have it. They include "+
-			"%s and %s. Remove the copies from the inventory, or give them other instance UUIDs",
+		return reference{}, fmt.Errorf("%w: the instance UUID is ambiguous. %d VMs have it, including %s and %s. "+
+			"Remove the copies from the inventory, or give them other instance UUIDs",
 			fencing.ErrPermanent, len(matches), matches[0].Value, matches[1].Value)
 	}
 }

@@ -123,14 +123,14 @@ func TestRedisWithSentinelInEightCommands(t *testing.T) {
 	s.startRedis("bind 0.0.0.0\nprotected-mode no\n", "", "")
 	load := s.startRedisWriter("")
 
-	s.expectFailure(s.guideCommand(redisGuide, adoptHeading), 1, "through the existing Sentinels",
+	s.expectFailure(s.guideCommand(redisGuide, adoptHeading), 1, "Sentinels will no longer tell",
 		"confirm them with --yes")
 	s.awaitSentinels()
 	out := s.runGuideCommand(redisGuide, adoptHeading, "cache")
 	must.NoError(t, lab.CheckContains(out,
 		"Stop monitoring mymaster on the Sentinels at 10.0.1.21:26379, 10.0.2.21:26379, 10.0.3.11:26379",
 		"db2: Set protected-mode to no", "Adopted cache. db1 is the primary",
-		"Sentinel clients keep the master name mymaster"))
+		"The master name is still mymaster"))
 	must.Contain(t, s.runShell("w1", "witnessctl config show"), "sentinel_name: mymaster")
 	for _, name := range sentinelHosts {
 		must.NoError(t, lab.CheckContains(s.runShell(name, adaptToValkey("redis-cli -p 26379 info sentinel")),

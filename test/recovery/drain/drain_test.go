@@ -85,9 +85,9 @@ func TestDrains(t *testing.T) {
 		expectStep(t, r.openPgBouncer(t, "named", "password=hush2"), input, false, "cannot log in")
 		expectStep(t, r.openPgBouncer(t, "nothing"), input, false, "no database nothing")
 		expectStep(t, r.openPgBouncer(t, "fixed"), input, false, "would not follow a switchover")
-		expectStep(t, r.openPgBouncer(t, "list"), input, false, "would send writes to a replica")
+		expectStep(t, r.openPgBouncer(t, "list"), input, false, "would receive writes even as a replica")
 		expectStep(t, r.openHAProxy(t, 9999, "once"), input, false, "only at startup")
-		expectStep(t, r.openHAProxy(t, 9999, "pooled"), input, false, "Whenever HAProxy is reloaded")
+		expectStep(t, r.openHAProxy(t, 9999, "pooled"), input, false, "from before an HAProxy reload")
 		input.Poolers = []string{first.Host.IP() + ":6432"}
 		expectStep(t, r.openHAProxy(t, 9999, "pooled"), input, true, "is ready to redirect clients")
 		input.Remaining = lab.DefaultTimeout / 60 // This error is retried until the step's time is over.

@@ -42,7 +42,7 @@ func TestStalledStandbyIsRejected(t *testing.T) {
 	g.execution.Mode = recovery.ModeFailover
 	g.execution.Targets[0].RPO = new(time.Second)
 	g.publishState()
-	g.expectCheck("pg2", "loss.expected", "writes that it has not received. The RPO is 1s",
+	g.expectCheck("pg2", "loss.expected", "writes that it has not received. That loss could exceed the RPO of 1s",
 		"pg1 is not responding as primary")
 	g.execution.Override = []string{"loss.expected"}
 	g.publishState()
@@ -264,7 +264,7 @@ func TestFailoverSlots(t *testing.T) {
 	pg1.runScript("pg_ctl -w -t 120 stop")
 	g.promoteServer(recovery.StepSwitchover, pg2)
 	pg1.startAsStandbyOf(pg2)
-	g.expectCheck("pg1", "standby.slots", "feed is left over from when this replica was the primary")
+	g.expectCheck("pg1", "standby.slots", "feed is an outdated slot from this replica's time as primary")
 }
 
 // TestLoginAndPrivileges checks that the driver's database role has no unnecessary privileges, and

@@ -63,17 +63,17 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 		{
 			"crm_attribute -N n2 -l reboot -n master-pg -D",
 			"crm_attribute -N n2 -l reboot -n master-pg -v 5",
-			"would not run db on n2",
+			"would not run db on node n2",
 		},
-		{"crm_resource -r web --ban -N n2", "crm_resource -r web --clear", "would not run web on n2"},
+		{"crm_resource -r web --ban -N n2", "crm_resource -r web --clear", "would not run web on node n2"},
 		{
 			"crm_attribute -n maintenance-mode -v true",
 			"crm_attribute -n maintenance-mode -D",
-			"would not run web, db on n2",
+			"would not run web, db on node n2",
 		},
 		{
 			"crm_attribute -N n2 -n standby -v on", "crm_attribute -N n2 -n standby -v off",
-			"would not run web, db on n2",
+			"would not run web, db on node n2",
 		},
 	}
 	if !isFullRun {

@@ -85,7 +85,7 @@ func TestStoppedRouter(t *testing.T) {
 	must.Equal(t, len(must.Get(f.listAlerts(t.Context()))(t)), 0)
 
 	f.router.Stop(t)
-	f.waitOnlyAlert(t, alert.BGPRouterDown, "the clients of router "+f.router.String())
+	f.waitOnlyAlert(t, alert.BGPRouterDown, "router "+f.router.String()+" has no BGP session with any")
 	f.waitSummary(t, "clients cannot reach the primary")
 	lab.Sleep(t, 7*time.Second) // A second alert for the address would be raised within this time.
 	f.waitOnlyAlert(t, alert.BGPRouterDown)

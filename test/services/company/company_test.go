@@ -39,7 +39,7 @@ var plantedRisks = []plantedRisk{
 	{"single-point/feed:ams-a", 3, "power feed ams-a would stop inventory", true},
 	{"data-loss/cluster:payments", 2, "payments replicates asynchronously", false},
 	{"old-backup/cluster:catalog", 2, "catalog is 3 days old", false},
-	{"slow-link/amsterdam+toronto", 1, "Commits on ledger wait", true},
+	{"slow-link/amsterdam+toronto", 1, "commits on cluster ledger wait", true},
 	{"overdue-drill/cluster:accounts", 1, "switchover drill required for statements", false},
 	{"single-point/site:utrecht", 7, "would stop billing, shipping and wiki", true},
 	{"single-point/uplink:utr-sw7", 3, "would stop shipping", true},

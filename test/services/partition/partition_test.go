@@ -37,7 +37,7 @@ func (r *testEnv) testProductionIsRefused(t *testing.T) {
 	const shop = "services: [{name: shop, tier: test, depends_on: [service:staging]}]"
 	output, code := r.CtlWithInput(t, shop, "apply", "-f", "-", "--by", "anna", "--reason", "test")
 	must.Equal(t, code != 0, true, output)
-	must.Contain(t, output, `"cut-primary"`, `"cut-site2"`, `"slow"`, "those clusters: shop.")
+	must.Contain(t, output, `"cut-primary"`, `"cut-site2"`, `"slow"`, "are at risk: shop.")
 }
 
 func (r *testEnv) testOptIn(t *testing.T) {

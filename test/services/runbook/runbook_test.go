@@ -258,7 +258,7 @@ func (p procedures) promoteLaggingReplica(primary *member) {
 	}
 	p.powerOn(primary)
 	if p.isPatroni() {
-		p.witnesses.WaitCtlOutput(p.t, lab.DefaultTimeout, "its state is stopped", "cluster", "show", p.name)
+		p.witnesses.WaitCtlOutput(p.t, lab.DefaultTimeout, `its state is "stopped"`, "cluster", "show", p.name)
 		p.run(rollbackSection, onHostOf(replica, invocation{part: "reinit orders " + primary.name, answer: "y"}))
 	}
 	p.expectPrimary(p.t, replica)

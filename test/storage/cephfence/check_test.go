@@ -77,7 +77,7 @@ func TestWrongSettings(t *testing.T) {
 	expectCheck(t, f.config, "osd_enable_op_tracker")
 
 	f.Ceph(t, "osd", "blocklist", "range", "add", f.db.IP()+"/31")
-	expectUnconfirmed(t, f.config, "blocklisted network")
+	expectUnconfirmed(t, f.config, "only the host's network is blocklisted")
 }
 
 // TestEveryCapabilityIsNeeded weakens each documented capability. All other tests show that the

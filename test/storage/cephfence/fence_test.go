@@ -105,7 +105,7 @@ func TestOSDWithoutTheMap(t *testing.T) {
 	expectWrites()
 
 	f.Ceph(t, "osd", "down", name)
-	expectUnconfirmed(t, f.config, "marked down may still accept writes to PG "+placement.PGID)
+	expectUnconfirmed(t, f.config, "PG "+placement.PGID+" is not confirmed as peered")
 	expectWrites()
 
 	// A host that used only the replicated pool would be fenced now.

@@ -148,7 +148,7 @@ func TestForcedBootstrap(t *testing.T) {
 	p.CutPower(t, newest)
 	lostAt := time.Now()
 	p.Lab.Heal(t, stale.Host)
-	p.waitShown(t, "may still be accepting writes without the other Galera node")
+	p.waitShown(t, "may still be accepting writes, separately from the other Galera node")
 	p.runAsOperator(t, "fence", "confirm-off", newest.Host.Name())
 	lab.Sleep(t, p.TTL)
 	must.NoError(t, lab.ErrorUnless(p.Client.CheckAckedSince(lostAt, "") != nil, "a write on the stale node"))

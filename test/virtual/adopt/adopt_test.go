@@ -200,7 +200,7 @@ func TestAdoptVMs(t *testing.T) {
 	t.Run("corosync", func(t *testing.T) {
 		conf := lab.WriteFile(t, t.TempDir(), "corosync.conf", corosyncConf)
 		line := "cluster adopt --vm-platform - --corosync " + conf
-		f.expectCtl(t, false, f.complete.file, line, "no VM has the address or the name of n2", "--vm n2=MAC")
+		f.expectCtl(t, false, f.complete.file, line, "no VM has the address or the name of host n2", "--vm n2=MAC")
 		f.expectCtl(t, true, f.complete.file, line+" --vm n2=files-2", "the VM of n1 was matched by its name only")
 		f.expectVMs(t, map[string]int{"n1": 103, "n2": 104})
 	})

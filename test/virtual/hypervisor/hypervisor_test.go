@@ -179,7 +179,7 @@ func TestFailoverThroughTheBMCOfTheHypervisor(t *testing.T) {
 
 	cutAt := time.Now()
 	e.cutOffHypervisor(t)
-	e.waitForFailover(t, "verified that its host is off")
+	e.waitForFailover(t, "its host is off, as verified by")
 	must.Get(bmc.OffSince(cutAt))(t)
 	must.Equal(t, len(must.Get(e.database.Members[0].Host.PIDs())(t)), 0, "processes of the old primary")
 }

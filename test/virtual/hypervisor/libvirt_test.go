@@ -104,7 +104,7 @@ func TestFailoverThroughTheBMCOfALibvirtHypervisor(t *testing.T) {
 		e.lab.Isolate(t, h)
 	}
 	e.witnesses.Nodes = e.witnesses.Nodes[1:] // The test must not wait for responses of w1.
-	e.waitForFailover(t, "verified that its host is off")
+	e.waitForFailover(t, "its host is off, as verified by")
 	must.Get(e.bmc.OffSince(cutAt))(t)
 	must.Equal(t, len(must.Get(e.database.Members[0].Host.PIDs())(t)), 0, "processes of the old primary")
 }
@@ -114,7 +114,7 @@ func TestLibvirtHypervisorStaysOnIfOnlyOneWitnessIsCutOff(t *testing.T) {
 	cutAt := time.Now()
 	e.lab.Cut(t, e.witnesses.WaitLeader(t).Host, e.kvm1) // The leader executes the first attempt.
 	e.lab.Isolate(t, e.database.Members[0].Host)
-	e.waitForFailover(t, "verified that its host is off")
+	e.waitForFailover(t, "its host is off, as verified by")
 	_, err := e.bmc.OffSince(cutAt)
 	must.Equal(t, err != nil, true, "for: the hypervisor still has power")
 	must.Equal(t, e.daemons.CanWrite(), false, "for: the VM can write")

@@ -234,7 +234,7 @@ func (e *environment) testUnlistedHypervisor(t *testing.T) {
 	settings := e.TLSSettings(t, guest.UUID)
 	onlySource := withSettings(settings, "url", "qemu+tls://"+e.hv1.IP()+"/system")
 	readiness, _ := e.openDevice(t, onlySource).Check(t.Context())
-	must.Contain(t, fmt.Sprint(readiness.Errors), "The VM has migrated away from "+e.hv1.IP())
+	must.Contain(t, fmt.Sprint(readiness.Errors), "the VM has migrated away from "+e.hv1.IP())
 	result := fencing.Off(t.Context(), e.openHost(t, onlySource), fencing.Timing{})
 	must.Equal(t, result.Outcome, fencing.Refused, result.Reason)
 	must.Equal(t, errors.Is(e.openDevice(t, onlySource).On(t.Context()), fencing.ErrPermanent), true)
@@ -249,7 +249,7 @@ func (e *environment) testUnlistedHypervisor(t *testing.T) {
 	e.hv2.Virsh(t, "undefine", guest.Name)
 	device := e.openDevice(t, settings)
 	_, err := device.Read(t.Context())
-	must.Contain(t, fmt.Sprint(err), "The VM has migrated away")
+	must.Contain(t, fmt.Sprint(err), "the VM has migrated away")
 	device.RecallVM(fencing.VMHistory{Hypervisor: placement.Hypervisor})
 	must.Equal(t, must.Get(device.Read(t.Context()))(t).State, fencing.PowerOff)
 }

@@ -38,9 +38,9 @@ func TestLeastPrivilegeRole(t *testing.T) {
 	denied := e.SSHSettings(t, other.UUID)
 	bootID := other.BootID(t)
 	must.Contain(t, fmt.Sprint(e.checkReadiness(t, denied).Unverified),
-		"were not verified", "`stop`, `start` and `hibernate` (org.libvirt.api.domain.*) for the VM web1")
+		"were not verified", "VM web1 on every hypervisor: `stop`, `start` and `hibernate` (org.libvirt.api.domain.*)")
 	result := fencing.Off(t.Context(), e.openHost(t, denied), fencing.Timing{})
-	must.Contain(t, result.Reason, "was not powered off", "the account lacks a privilege",
+	must.Contain(t, result.Reason, "no fence device accepted the power-off", "the account lacks a privilege",
 		"org.libvirt.api.domain.stop for the VM web1")
 	other.WaitForWrite(t)
 	must.Equal(t, other.BootID(t), bootID)

@@ -256,8 +256,8 @@ func describeRejectedConn(port, reason string) string {
 		port = "Redis Sentinel"
 	}
 	if reason == "rejected by peer" {
-		return fmt.Sprintf("a connection to the %s port failed, because the client aborted the TLS handshake. "+
-			"The client may not trust the witness's certificate. Quorate counts this as a refused login", port)
+		return fmt.Sprintf("the client aborted the TLS handshake on the %s port. The client may not trust the "+
+			"witness's certificate. Quorate counts an aborted handshake as a refused login", port)
 	}
 	return fmt.Sprintf("a connection to the %s port failed (%s)", port, reason)
 }

@@ -147,8 +147,8 @@ func (g *Authenticator) recordBreakGlassUses(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			g.opts.Log.Warn("a break-glass session was ended, because the witness cluster rejected the break-glass "+
-				"code. This witness had accepted the code provisionally while there was no quorum", "err", err)
+			g.opts.Log.Warn("the witness cluster rejected a break-glass code, so its session was ended. This witness "+
+				"had accepted the code provisionally while there was no quorum", "err", err)
 		}
 		g.mu.Lock()
 		g.unrecordedCodeUses = slices.DeleteFunc(g.unrecordedCodeUses, func(u access.UseBreakGlassCode) bool {

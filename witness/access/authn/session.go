@@ -123,8 +123,8 @@ func (g *Authenticator) startSession(h http.Header, r *http.Request, s session) 
 	}
 	if len(cookie.Value) > maxCookieBytes {
 		return caller, newError(entry.CodeRefused, "access.session",
-			"cannot sign in %s. The user's list of groups is too long for a session cookie. "+
-				"Ask an admin to create a Quorate user for this login and grant the roles directly to that user",
+			"%s cannot sign in, because the list of SSO groups is too long for a session cookie. Ask an admin to "+
+				"create a Quorate user for this login and grant the roles directly to that user",
 			s.Login)
 	}
 	caller, ok := g.resumeSession(cookie.Value, stripPort(r.RemoteAddr))

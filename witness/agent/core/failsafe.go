@@ -201,9 +201,9 @@ func (c *Core) failsafeReport() api.FailsafeReport {
 	for _, p := range c.failsafe.peers {
 		report.Reached = report.Reached && p.answered && p.missed <= maxMissedRounds
 		if p.missed > maxMissedRounds {
-			report.Error = truncateReportText(fmt.Sprintf("%s gets no reply from %s. Without replies, failsafe "+
-				"mode cannot keep the primary writable while the witnesses are unreachable. Check that the "+
-				"firewall allows requests to %s (UDP port %d), and read the agent's log on %[2]s",
+			report.Error = truncateReportText(fmt.Sprintf("%s gets no reply to the failsafe requests that it sends "+
+				"to %s. If the witnesses become unreachable, the primary cannot stay writable. Check that the "+
+				"firewall allows traffic to %s (UDP port %d). Also read the agent's log on %[2]s",
 				c.Member, p.Member, strings.Join(p.Addresses, ", "), p.Port))
 		}
 	}

@@ -84,17 +84,17 @@ func (h Handler) FencePeer(ctx context.Context) (ExitCode, string) {
 			return h.refuseWrites(ctx, err)
 		}
 		if strings.TrimSpace(string(markedEpoch)) == strconv.FormatUint(epoch, 10) {
-			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %s continues to accept writes without its peer "+
+			return ExitPeerOutdated, fmt.Sprintf("the DRBD resource %q is allowed to keep writing without its peer "+
 				"(lease epoch %d). No other member can acquire the lease until the peer is in sync "+
 				"again", h.Resource, epoch)
 		}
 		select {
 		case <-time.After(pollInterval):
 		case <-ctx.Done():
-			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
-				"The agent did not confirm in time that this is safe. If I/O stays frozen, the agent may not be "+
-				"managing DRBD. In nfs.conf, iscsi.conf or your own storage configuration, check that the variable "+
-				"`PARTS` lists `drbd` (see docs/guides/storage.md). The confirmation was expected in the file %[1]s",
+			return ExitRefused, fmt.Sprintf("the DRBD resource %[2]q is not allowed to write without its peer yet. "+
+				"The agent did not give its approval in time (file %[1]s). If I/O stays frozen, check that the agent "+
+				"manages DRBD: `PARTS` must list `drbd` in your storage configuration, such as nfs.conf or "+
+				"iscsi.conf (see docs/guides/storage.md)",
 				markerPath, h.Resource)
 		}
 	}
@@ -109,14 +109,14 @@ func (h Handler) refuseWrites(ctx context.Context, leaseErr error) (ExitCode, st
 	other, err := h.OtherAloneHolder(ctx)
 	switch {
 	case err != nil:
-		return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. The witnesses "+
-			"could not be asked whether the local data is outdated. Cause: %v", h.Resource, leaseErr, err)
+		return ExitRefused, fmt.Sprintf("the DRBD resource %q is not allowed to write, because %v. The local data "+
+			"may be outdated, but the query to the witnesses failed. Cause: %v", h.Resource, leaseErr, err)
 	case other != "":
-		return ExitPeerPrimary, fmt.Sprintf("the local data of the DRBD resource %s is outdated. The member %s holds "+
-			"the lease and is writing without replicating to this host. Reconnect the DRBD resource", h.Resource, other)
+		return ExitPeerPrimary, fmt.Sprintf("the DRBD resource %q is outdated on this host. Member %s holds the "+
+			"lease and is writing without replicating to this host. Reconnect the DRBD resource", h.Resource, other)
 	}
-	return ExitRefused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
-		"To move the lease to this host, use `witnessctl switchover`", h.Resource, leaseErr)
+	return ExitRefused, fmt.Sprintf("the DRBD resource %q is not allowed to write, because %v. To move the lease to "+
+		"this host, use `witnessctl switchover`", h.Resource, leaseErr)
 }
 
 // UnfencePeer removes the marker file after a resync, so that the next loss of the peer waits for
@@ -137,8 +137,8 @@ func (h Handler) UnfencePeer() error {
 // invalid.
 func (h Handler) markerPath() (string, error) {
 	if h.Resource == "" || strings.Contains(h.Resource, "/") {
-		return "", fmt.Errorf("DRBD_RESOURCE is %q, which is not a resource name. "+
-			"This command must be called by DRBD as a handler in drbd.conf", h.Resource)
+		return "", fmt.Errorf("this command must be called by DRBD, as a handler in drbd.conf. The environment "+
+			"variable DRBD_RESOURCE is %q, which is not a resource name", h.Resource)
 	}
 	return filepath.Join(h.MarkerDir, h.Resource+".alone"), nil
 }

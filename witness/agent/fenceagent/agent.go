@@ -209,8 +209,8 @@ func (a *agent) reportSBD(ctx context.Context, v *hostList) (armed bool) {
 	var body api.SBDBody
 	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
 	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
-		fmt.Fprintln(a.errOut, "fence_witness: cannot report the SBD status to the witnesses. "+
-			"Without a recent report, they cannot rely on SBD to fence this node. Cause:", err)
+		fmt.Fprintln(a.errOut, "fence_witness: cannot report the SBD status to the witnesses. They rely on SBD to "+
+			"fence this node only while they have a recent report. Cause:", err)
 		return false
 	}
 	fmt.Fprintln(a.out, body.SelfFencing.Reason)

@@ -118,8 +118,8 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	case processes["watcher: Pacemaker"] == "" || processes["watcher: Cluster"] == "":
 		return errors.New("sbd does not watch Pacemaker and corosync. Set SBD_PACEMAKER=yes")
 	case len(processes) > 3 || sbdDisk.MatchString(config):
-		return errors.New("sbd uses a shared disk, so a node that loses quorum might not be reset. The node keeps " +
-			"running while it can access that disk. Quorate can rely only on diskless SBD")
+		return errors.New("sbd uses a shared disk, but Quorate can rely only on diskless SBD. With a disk, a node " +
+			"can keep running after it loses quorum")
 	case sbdDebugMode.MatchString(config):
 		return errors.New("sbd runs in debug mode. Remove -Z from SBD_OPTS")
 	}
@@ -161,8 +161,8 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	}
 	for _, option := range []string{"two_node", "last_man_standing", "auto_tie_breaker"} {
 		if number("quorum."+option) != 0 {
-			return fmt.Errorf("the corosync option %s is set, so SBD would not reset an isolated node. The node "+
-				"could keep quorum without the witnesses", option)
+			return fmt.Errorf("the corosync option %s is set. With this option, an isolated node could keep quorum, "+
+				"and SBD would not reset it", option)
 		}
 	}
 	if values["quorum.device.model"] != "net" {
@@ -202,12 +202,12 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 		case p.Name == "no-quorum-policy" && value == "ignore":
 			//nolint:staticcheck // The message starts with a proper name.
 			return errors.New(
-				"Pacemaker has no-quorum-policy=ignore. After SBD resets an isolated node, " +
-					"the node could boot and start its resources again. Choose another policy",
+				"Pacemaker has no-quorum-policy=ignore. After SBD resets an isolated node, the node could boot and " +
+					"start its resources again. Choose another policy, such as no-quorum-policy=stop",
 			)
 		case p.Name == "maintenance-mode" && enabled:
-			return errors.New("maintenance-mode is on in Pacemaker. In this mode, an operator can stop Pacemaker " +
-				"and SBD while the resources keep running without a watchdog")
+			return errors.New("maintenance-mode is on in Pacemaker. Until you turn it off, resources can keep " +
+				"running even if SBD and its watchdog are stopped")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
 			return errors.New(p.Name + " is off, so Pacemaker does not wait for fencing")
 		}

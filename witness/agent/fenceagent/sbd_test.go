@@ -76,7 +76,7 @@ func TestInspectSBD(t *testing.T) {
 			"proc/10/exe":     "->/usr/sbin/sbd",
 			"proc/10/cmdline": "sbd: watcher: /dev/sda1 - slot: 0",
 		},
-		"can access that disk": {"etc/default/sbd": `SBD_DEVICE="/dev/sda1"`},
+		"only on diskless SBD": {"etc/default/sbd": `SBD_DEVICE="/dev/sda1"`},
 		"debug mode":           {"etc/default/sbd": `SBD_OPTS="-v -ZZ"`},
 		"SBD_WATCHDOG_DEV":     {"proc/7/fd/4": "->/dev/null"},
 		"watchdog1 as":         {"proc/7/fd/4": "->/dev/watchdog1"},

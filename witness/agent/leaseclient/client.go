@@ -96,7 +96,7 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 	}
 	if body.Epoch != epoch {
 		return "", fmt.Errorf("this member's promotion is no longer valid. The cluster's epoch (promotion counter) "+
-			"is now %d, but was %d when the member was chosen as primary", body.Epoch, epoch)
+			"has changed from %d to %d", epoch, body.Epoch)
 	}
 	return body.Token, nil
 }

@@ -77,8 +77,8 @@ func planAgent(ctx context.Context, request *pairproto.Request, server *unit, p 
 	}
 	if _, err := os.Lstat(agentConfigPath); err == nil || agentService.isRunning() {
 		p.Problemf("The agent is already configured in %s. Adoption would restart the agent and demote any primary "+
-			"that it manages. If the agent already manages other services, add the pair to its configuration file "+
-			"manually. If the agent is not in use, remove that file.", agentConfigPath)
+			"that it manages. If the agent is in use, add the pair to that file manually. Otherwise, remove the "+
+			"file.", agentConfigPath)
 	}
 	config := agentConfig{
 		Witnesses: request.Witnesses,
@@ -118,14 +118,13 @@ func planWatchdog(r *pairproto.Request, p *plan) string {
 	switch {
 	case err == nil:
 		p.addChange(nil,
-			"Arm the watchdog %s. The watchdog resets the host if a primary on it has lost its lease and cannot be "+
-				"stopped.",
+			"Arm the watchdog %s. It resets the host if the primary loses its lease and cannot be stopped.",
 			device)
 	case r.RequireWatchdog:
 		p.Problemf("--fencing self requires a hardware watchdog, and none is usable. Cause: %s.", err)
 	default:
-		p.Warnf("This host has no usable watchdog, so it cannot reliably fence itself. If its site fails, an "+
-			"operator must confirm that the host is off before the failover can continue. Cause: %s.", err)
+		p.Warnf("This host has no usable watchdog: %s. Without a watchdog, the host cannot reliably fence itself. If "+
+			"its site fails, the failover waits until an operator confirms that the host is off.", err)
 	}
 	return device
 }
@@ -192,8 +191,8 @@ func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	}
 	addStatus(findings, status)
 	if err := e.checkPeer(ctx); err != nil {
-		findings.Problemf("This host cannot log in to the database server on %s, so it could not replicate from "+
-			"there. Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
+		findings.Problemf("It cannot log in to the database server on %s. Replication requires this login. Check the "+
+			"firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil
 }

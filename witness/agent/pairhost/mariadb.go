@@ -357,8 +357,8 @@ func (s *mariadbServer) readLinkPassword() (string, error) {
 	}
 	lines := strings.Split(string(info.Content), "\n")
 	if len(lines) <= passwordLine {
-		return "", fmt.Errorf("cannot read the replication password from %s, because the file has too few lines. "+
-			"Check that replication is configured on this server", path)
+		return "", fmt.Errorf("the file %s is too short to contain the replication password. Check that replication "+
+			"is configured on this server", path)
 	}
 	return lines[passwordLine], nil
 }

@@ -176,8 +176,8 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 		p.Problemf("The replica uses the named connection '%s'. To replace it with the default connection, run STOP "+
 			"SLAVE '%[1]s' and RESET SLAVE '%[1]s' ALL. Then run CHANGE MASTER without a connection name.", name)
 	} else if _, err := s.readLinkPassword(); err != nil {
-		p.Problemf("Cannot read the current replication password. The adoption must save this password so that a "+
-			"rollback can restore it. Cause: %s.", err)
+		p.Problemf("Cannot read the current replication password. A rollback of the adoption would need it. Cause: "+
+			"%s.", err)
 	}
 	if err := checkLinkRunning(link); err != nil {
 		p.Problemf("Repair the replica before you adopt the pair. On the replica, %s.", err)
@@ -277,8 +277,8 @@ func (s *mariadbServer) planRuntimeOptions(p *plan) {
 func (s *mariadbServer) planOptionFile(p *plan, options map[string]string) {
 	dir := firstExisting(optionDirs)
 	if dir == "" || s.defaultsFile != "" {
-		p.Problemf("Cannot add an option file for the settings that the agent needs. The server does not read its "+
-			"options from %s. Configure the agent manually (docs/guides/mariadb.md).",
+		p.Problemf("The server does not read option files from %s. The adoption therefore cannot add its settings "+
+			"there. Configure the agent manually (docs/guides/mariadb.md).",
 			strings.Join(optionDirs, " or "))
 		return
 	}
@@ -311,9 +311,9 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 	for _, account := range accounts {
 		user := account["User"]
 		if user == replicationUser {
-			p.Problemf("The account %s already exists. The adoption needs that name for its own replication account, "+
-				"so drop the existing account. Before you drop it, run SET sql_log_bin = 0 in the same session, so "+
-				"that DROP USER is not replicated.", user)
+			p.Problemf("The account %s already exists, but the adoption needs that name for its replication account. "+
+				"Run SET sql_log_bin = 0, so that the next statement is not replicated. Then run DROP USER for the "+
+				"account in the same session.", user)
 		}
 		for prefix, product := range managerAccounts {
 			if strings.HasPrefix(strings.ToLower(user), prefix) {

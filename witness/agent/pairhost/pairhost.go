@@ -64,9 +64,9 @@ func (p *plan) addChange(action func(context.Context) error, format string, args
 // is a problem if such a replica can acknowledge synchronous writes, and a warning otherwise.
 func (p *plan) reportOtherReplicas(canAcknowledge bool) {
 	if canAcknowledge {
-		p.Problemf("A failover could lose acknowledged writes, because the primary has a replica outside the pair. " +
-			"That replica can acknowledge synchronous writes, but is never promoted. " +
-			"Disconnect that replica, or use --replication async.")
+		p.Problemf("The primary has a replica outside the pair. That replica can acknowledge synchronous writes but " +
+			"is never promoted, so a failover could lose acknowledged writes. Disconnect that replica, or use " +
+			"--replication async.")
 		return
 	}
 	p.Warnf("The primary has replicas outside the pair. " +
@@ -201,9 +201,8 @@ func (h *host) discoverServer(ctx context.Context) error {
 		return err
 	}
 	if j != nil {
-		h.response.Problemf("An adoption of cluster %s was interrupted on this host. "+
-			"Undo it first, by repeating your `witnessctl "+
-			"cluster adopt` command with --name %[1]s --rollback.", j.Request.Cluster)
+		h.response.Problemf("An adoption of cluster %s was interrupted on this host. Undo it first: run your "+
+			"`witnessctl cluster adopt` command again with `--name %[1]s --rollback`.", j.Request.Cluster)
 		if self := &j.Request.Self; j.Request.Cluster == h.request.Cluster {
 			h.response.Unfinished = &pairproto.Unfinished{
 				Member: self.Name, WasPrimary: self.IsPrimary(), AgentStarted: j.AgentStarted,

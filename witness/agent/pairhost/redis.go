@@ -315,8 +315,8 @@ func (c *redisConfig) renamedCommands() (map[string]string, error) {
 			renamed[command] = name
 		} else if isRenamed && slices.Contains(requiredCommands, command) {
 			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. In the "+
-				"server's configuration, replace the empty name in `rename-command %[1]s` with a name that is hard "+
-				"to guess. Then restart the server.", command)
+				"server's configuration, change `rename-command %[1]s \"\"` to use a name that is hard to guess. "+
+				"Then restart the server.", command)
 		}
 	}
 	return renamed, nil
@@ -329,8 +329,8 @@ func (c *redisConfig) localAddress() (network, address string, err error) {
 	port := cmp.Or(c.value("port"), "6379")
 	if port == "0" || c.value("tls-replication") == "yes" {
 		return "", "", unsupportedf(
-			"`witnessctl cluster adopt` does not support this setup. It cannot adopt servers that replicate over TLS " +
-				"or have no unencrypted port. Configure the agent manually (docs/guides/redis.md).",
+			"This server replicates over TLS or has its unencrypted port turned off. `witnessctl cluster adopt` " +
+				"supports neither. Configure the agent manually (docs/guides/redis.md).",
 		)
 	}
 	if socket := c.value("unixsocket"); socket != "" && firstExisting([]string{socket}) != "" {

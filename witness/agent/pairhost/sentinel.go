@@ -96,17 +96,16 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 		return nil, err
 	}
 	if len(found) == 0 {
-		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected to this server from %s, but "+
-			"their listening addresses are unknown. Run SENTINEL REMOVE on each Sentinel "+
-			"yourself.", strings.Join(clients, ", "))
+		f.Problemf("Cannot remove this pair from its Sentinels, because their listening addresses are unknown. Run "+
+			"SENTINEL REMOVE on each Sentinel yourself. The Sentinels connect from %s.", strings.Join(clients, ", "))
 	}
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
 		if err != nil {
-			f.Problemf("The Sentinel at %s cannot be queried. Quorate needs access to remove this pair from that "+
-				"Sentinel, which could otherwise start its own failover. If the Sentinel requires a password, use "+
-				"`--sentinel-login default` to log in as its default user. If the Sentinel is stopped, start it. If "+
-				"it no longer exists, run SENTINEL RESET %s on the other Sentinels. The error is: %s",
+			f.Problemf("The Sentinel at %s cannot be queried. The adoption must remove this pair from it, or it "+
+				"could start its own failover. If it is stopped, start it. If it requires a password, use "+
+				"`--sentinel-login default`. If it no longer exists, run SENTINEL RESET %s on the other Sentinels. "+
+				"The error is: %s",
 				found[i].Address, found[i].Name, err)
 		}
 		for _, address := range peers {
@@ -179,8 +178,8 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 				found.Address)
 		}
 		if script := cmp.Or(found.Master["client-reconfig-script"], found.Master["notification-script"]); script != "" {
-			p.Warnf("The Sentinel at %s will no longer run its script for this pair. The script is %s. A rollback "+
-				"of the adoption does not add the script to the Sentinel again.",
+			p.Warnf("The Sentinel at %s will no longer run the script %s for this pair. A rollback of the adoption "+
+				"does not restore this setting.",
 				found.Address, script)
 		}
 	}
@@ -191,9 +190,9 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	p.sentinelNames = slices.Compact(names)
 	name := strings.Join(p.sentinelNames, " and ")
 	p.addChange(nil, "Stop monitoring %s on the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients will no longer find the primary of %s through the existing Sentinels. Clients can query the "+
-		"witnesses instead. Before you continue, make sure that `sentinel.listen` is set on the witnesses, and "+
-		"that each client lists the witnesses as Sentinels (docs/guides/client-routing.md).", name)
+	p.Warnf("The existing Sentinels will no longer tell clients the primary's address (master name %s). The "+
+		"witnesses can do that instead. Before you continue, set `sentinel.listen` on the witnesses, and list the "+
+		"witnesses as Sentinels in each client (docs/guides/client-routing.md).", name)
 	return nil
 }
 

@@ -198,9 +198,9 @@ func FindPrimary(servers [2]*Server) (int, error) {
 			replica.Name, source.Host, source.Port, primary.Name, primary.Port)
 	}
 	if source.ID != "" && source.ID != primary.ID {
-		return 0, fmt.Errorf("the two servers are not a replication pair. "+
-			"%s replicates from the server with the ID %s, but %s has the ID %s. "+
-			"The ID is server_id in MariaDB, and the replication ID in Redis",
+		return 0, fmt.Errorf("the two servers are not a replication pair. The replication source of %s has the ID "+
+			"%s, but %s has the ID %s (MariaDB's server_id or Redis's replication ID). Check that you specified the "+
+			"right hosts",
 			replica.Name, source.ID, primary.Name, primary.ID)
 	}
 	return index, nil

@@ -87,8 +87,8 @@ func InContainer() bool {
 func checkResetAllowed(c Config) error {
 	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
-		return errors.New("the environment variable QUORATE_NEVER_RESET forbids resetting this host. However, the " +
-			"settings in agent.yaml allow a reset. Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
+		return errors.New("agent.yaml allows a host reset, but the environment variable QUORATE_NEVER_RESET forbids " +
+			"it. Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
 		return errors.New("the default `reset: sysrq` cannot be used in a container. It would reboot the " +
 			"machine that runs the container. Add `reset: none` at the top level of the agent's configuration file " +
@@ -116,9 +116,9 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	if c.Reset == "sysrq" {
 		if m.sysrq, err = os.OpenFile(sysrqTrigger, os.O_WRONLY, 0); err != nil {
-			return nil, fmt.Errorf("reset: the agent has no access to sysrq, the kernel interface that forces a "+
-				"reboot. It needs sysrq to reset this host if a service fails to stop. "+
-				"Run the agent as root, or set `reset: none` at the top level of agent.yaml. Cause: %w", err)
+			return nil, fmt.Errorf("the agent has no access to sysrq, the kernel interface that forces a reboot. It "+
+				"needs sysrq to reset this host if a service fails to stop. Run the agent as root, or set `reset: "+
+				"none` at the top level of agent.yaml. Cause: %w", err)
 		}
 	}
 	if c.Watchdog == "" {
@@ -129,9 +129,9 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	if m.watchdog.Timeout == 0 {
 		return nil, errors.Join(
-			fmt.Errorf("watchdog: %s does not report its timeout, so self-fencing cannot rely on it. Set `watchdog` "+
-				"in agent.yaml to another device. If you remove the setting instead, the agent cannot reset a hung "+
-				"host", c.Watchdog), m.close(),
+			fmt.Errorf("the watchdog %s does not report its timeout, so self-fencing cannot rely on it. Set "+
+				"`watchdog` in agent.yaml to another device. You can also remove the setting, but then the agent "+
+				"cannot reset a hung host", c.Watchdog), m.close(),
 		)
 	}
 	// The guarantee is twice the timeout. The process may be delayed for almost one timeout between

@@ -261,8 +261,8 @@ func (w *deadlineMonitor) handleRequest(request numberedRequest, now time.Durati
 		// even if the term has ended.
 		term.group = 0
 	case term.ended || term.mayWrite && now >= term.Deadline:
-		w.sendReply(request.ID, "this member can no longer act as the primary. Its lease was not renewed in time, "+
-			"or it has already started to step down")
+		w.sendReply(request.ID, "this member can no longer act as the primary. Either its lease was not renewed in "+
+			"time, or it is already stepping down")
 		return
 	case request.Group != nil:
 		term.group = *request.Group

@@ -127,9 +127,9 @@ func (g *Gluster) readLayout(ctx context.Context, run runFunc, layout *api.Stora
 		}
 		if strings.Contains(text, "Thin-arbiter-path:") {
 			layout.ID = volume.ID
-			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. If the only "+
-				"running brick is outdated, creating a file returns an error but can still leave the file on that "+
-				"brick. Each brick then has changes that the other lacks.",
+			addWarning(layout, "thin-arbiter", "A thin arbiter does not always prevent split-brain. An outdated "+
+				"brick can store a new file while the other brick is down, even though the client gets an error. The "+
+				"two bricks then diverge.",
 				"Move the data to a volume with `replica 3 arbiter 1`.")
 			return volume, errors.New("the health of a volume with a thin arbiter cannot be checked")
 		}
@@ -169,8 +169,8 @@ func warnAboutGluster(layout *api.StorageLayout, options map[string]string) {
 	}
 	set := layout.Groups[0]
 	if len(set.Members)%2 == 0 {
-		addWarning(layout, "no-arbiter", "A site failure can stop the volume or cause split-brain. "+
-			"The volume has an even number of replicas and no arbiter.",
+		addWarning(layout, "no-arbiter", "The volume has an even number of replicas and no arbiter. A site failure "+
+			"can stop the volume or cause split-brain.",
 			"Use `replica 3 arbiter 1`, with the arbiter brick at a third site.")
 	}
 	if 2*set.Quorum <= len(set.Members) {

@@ -93,8 +93,8 @@ func (c *Config) validationErrors(seenClusters map[string]bool) (errs []string) 
 				fmt.Sprintf("commands: %q is not a valid name. Use letters, digits, '-', '_' and '.'", name))
 		}
 		if argv := c.Commands[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
-			errs = append(errs, "commands: "+name+" requires the absolute path of a program, "+
-				"followed by its arguments. For a shell command, use [/bin/sh, -c, 'a | b']")
+			errs = append(errs, "commands: "+name+": the list must start with the absolute path of a program. For a "+
+				"shell command, use [/bin/sh, -c, 'a | b']")
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Confirm) {
@@ -207,9 +207,9 @@ func resultLine(out string) string { return escape.Line(hook.OutputValue(out, re
 func (c *Config) runRestoreTest(ctx context.Context, task api.Task) (api.TaskOutcome, error) {
 	hostsMember := slices.ContainsFunc(task.Members, func(m api.TaskMember) bool { return m.Host == c.Host })
 	if hostsMember && !pgbackrest.CanSandbox() {
-		return api.TaskOutcome{}, errors.New("the restore test was not run, because it could overwrite live " +
-			"database files on this host. Run the agent as root, which lets it isolate the test from those " +
-			"files. Alternatively, run this recovery plan step on another host")
+		return api.TaskOutcome{}, errors.New("the restore test was not run, because the agent is not root. Without " +
+			"root, the test cannot be isolated and could overwrite live database files on this host. Run the agent " +
+			"as root, or run this step on a host that has no member of the cluster")
 	}
 	return c.PgBackRest.Restore(ctx, task)
 }

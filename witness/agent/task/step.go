@@ -59,16 +59,16 @@ func (w *Worker) runStepOnce(ctx context.Context, task api.Task) api.TaskOutcome
 		return w.failedOutcome("the agent has no command %s. "+
 			"Add the command to the `tasks` entry for the cluster %s in agent.yaml", name, w.Cluster)
 	case !known:
-		return w.failedOutcome("the agent has no command %s. The available commands are %s. "+
-			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml",
+		return w.failedOutcome("the agent has no command %s. The available commands are %s. In agent.yaml, add the "+
+			"missing command to the `tasks` entry for the cluster %s",
 			name, textutil.JoinFirst(textutil.SortedKeys(w.jobs), 10), w.Cluster)
 	case ctx.Err() != nil:
 		return w.failedOutcome("task %s was not run, because the step's timeout had already expired", name)
 	}
 	rec = &record{Key: task.Key, Job: name, Started: time.Now()}
 	if err := w.journal.writeRecord(rec); err != nil {
-		return w.failedOutcome("task %s was not run. The agent cannot write its task journal, so it could not "+
-			"prevent the task from running twice. Cause: %v", name, err)
+		return w.failedOutcome("task %s was not run. The agent cannot write its task journal, which it needs to "+
+			"avoid running a task twice. Cause: %v", name, err)
 	}
 	w.log.Info("starting a recovery plan step", "job", name, "execution", task.Execution, "step", task.Step.ID)
 	outcome, err := stepJob.run(hook.WithScope(ctx, w.buildHookScope(task)), task)
@@ -100,8 +100,13 @@ func (w *Worker) finishStep(rec *record, outcome api.TaskOutcome) api.TaskOutcom
 		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
 		defer cancel()
 		if err := cleanUp(ctx); err != nil {
+			if outcome.OK {
+				outcome.Text = w.failedOutcome("the task succeeded, but its cleanup failed: %v. Task result: %s",
+					err, outcome.Text).Text
+			} else {
+				outcome.Text += ". The cleanup failed too: " + err.Error()
+			}
 			outcome.OK = false
-			outcome.Text += ". The cleanup failed: " + err.Error()
 		}
 	}
 	rec.Outcome = &outcome

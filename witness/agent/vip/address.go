@@ -74,8 +74,8 @@ func (a *address) reconcile(claimAt func(now time.Duration) core.Claim) (wakeAt 
 	case step.Announce:
 		a.announceProblem = Problem{}
 		if err := announceAddress(a.ip, link); err != nil {
-			a.announceProblem = newProblem("clients may not find the virtual IP, because the agent cannot announce "+
-				"it. Announcing requires an Ethernet interface that is up", err)
+			a.announceProblem = newProblem("the agent cannot announce the virtual IP on the network, so clients may "+
+				"not find it. Check that the interface is up and uses Ethernet", err)
 		}
 	}
 	return step.WakeAt, cmp.Or(problem, a.announceProblem)

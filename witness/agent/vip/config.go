@@ -83,8 +83,8 @@ func (c *Config) checkSettings(leaseMembers map[string]string) (problems []strin
 	}
 	if isLease {
 		problems = append(problems,
-			"patroni: "+c.Cluster+" is listed in `leases`, which is only for clusters that do not use Patroni. "+
-				"Remove the `patroni` section from this cluster's entry")
+			"patroni: cluster "+c.Cluster+" is listed in `leases`, so it cannot also use Patroni. "+
+				"Remove the `patroni` section from this entry")
 	}
 	if !isBaseURL(c.Patroni.URL) {
 		problems = append(problems, "patroni: `url` must be the URL of this host's Patroni, such as "+

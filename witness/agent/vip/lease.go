@@ -51,6 +51,6 @@ func (l *Lease) problem() Problem {
 	if l.ttl == 0 || l.ttl >= core.MinLeaseTTL {
 		return Problem{}
 	}
-	return Problem{Message: fmt.Sprintf("the primary may lose the virtual IP at times, because the lease is too "+
-		"short. Raise the cluster's `ttl` from %s to at least %s", l.ttl, core.MinLeaseTTL)}
+	return Problem{Message: fmt.Sprintf("the lease TTL is too short, so the primary may lose the virtual IP at "+
+		"times. Raise the cluster's `ttl` from %s to at least %s", l.ttl, core.MinLeaseTTL)}
 }

@@ -112,8 +112,8 @@ func (s *patroniSource) problem() Problem {
 	if rival := s.state.Rival(); rival != "" {
 		rivalProblem.Message = "this host does not take the virtual IP, because Patroni and the witnesses disagree. " +
 			"The local Patroni reports that it is the leader. " +
-			"The witnesses name " + rival + " as the primary, not " + s.config.Member +
-			". If this persists, check `member` in agent.yaml"
+			"The witnesses report that member " + rival + " is the primary. " +
+			"If this persists, check that `member` in agent.yaml (" + s.config.Member + ") is the local Patroni's name"
 	}
 	if !slices.Contains(s.watchErrs, nil) {
 		witnessProblem = newWitnessProblem(s.watchErrs[0])
@@ -128,9 +128,9 @@ func (s *patroniSource) pollPatroni(ctx context.Context) {
 		s.seesLeaderKey = seesLeaderKey
 		if err != nil {
 			s.answeredAt = 0 // The lease must be known before a restarted Patroni responds again.
-			s.patroniProblem = newProblem("the agent cannot get this member's role from Patroni's REST API. The "+
-				"agent needs the role to keep the virtual IP during a witness outage. Check that agent.yaml has the "+
-				"URL and member name of a running Patroni", err)
+			s.patroniProblem = newProblem("the agent cannot get this member's role from Patroni's REST API. This "+
+				"host therefore cannot keep the virtual IP during a witness outage. Check that Patroni is running, "+
+				"and that its URL and member name in agent.yaml are correct", err)
 			return
 		}
 		s.patroniProblem = Problem{}
@@ -231,9 +231,9 @@ func (t patroniTimeouts) findProblem() Problem {
 	if ttl >= least {
 		return Problem{}
 	}
-	return Problem{Message: fmt.Sprintf("two hosts could have the virtual IP at once if the primary's host hangs. "+
-		"Patroni could promote a replica before the virtual IP has expired on the hung host. Raise Patroni's `ttl` "+
-		"from %g to at least %g", ttl, least)}
+	return Problem{Message: fmt.Sprintf("Patroni's `ttl` is too short, so two hosts could have the virtual IP at "+
+		"once. If the primary's host hangs, Patroni could promote a replica before the address expires on that host. "+
+		"Raise Patroni's `ttl` from %g to at least %g", ttl, least)}
 }
 
 // watchWitness follows the cluster on one witness with long polls, until a request fails.

@@ -23,7 +23,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 	must.Contain(t, text, "entry 1: the setting `cluster`", "entry 1: the setting `member`",
 		"entry 1: the setting `addresses`", `value must be "a"`,
 		"interface: the", "must not have a prefix length", `"db1" is not an`, "127.0.0.1 is a reserved address",
-		"do not use Patroni", "patroni: `url`", "patroni: ca:", "cannot load the client certificate",
+		"cannot also use Patroni", "patroni: `url`", "patroni: ca:", "cannot load the client certificate",
 		"entry 3: addresses: 2001:DB8:0::1 is listed twice")
 	must.Equal(t, strings.Contains(text, "secret"), false, text)
 }

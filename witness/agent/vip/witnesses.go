@@ -104,9 +104,9 @@ func (b *clusterBody) lowestVotingMember() string {
 }
 
 func newWitnessProblem(err error) Problem {
-	return newProblem("the virtual IP may not follow a failover, because the witnesses cannot be queried. "+
-		"Check that the witnesses are reachable, that the cluster's name in agent.yaml is correct, and that the "+
-		"agent's account has the role `viewer`", err)
+	return newProblem("the witnesses cannot be queried, so the virtual IP may not follow a failover. Check that they "+
+		"are reachable. If they are, check the cluster's name in agent.yaml, and that the agent's account has the "+
+		"role `viewer`", err)
 }
 
 // startPolling calls poll in a new goroutine until ctx is done, with a pause after each call.

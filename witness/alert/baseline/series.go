@@ -240,8 +240,8 @@ type SeriesSummary struct {
 	Cluster   string    `json:"cluster,omitempty"`
 	Unit      string    `json:"unit" enum:"seconds,bytes"`
 	Latest    float64   `json:"latest" doc:"most recent measured value; 0 if there is no recent measurement"`
-	Median    float64   `json:"median" doc:"usual value (median) at the current hour of the week; if that hour has no data, the median of all hours"`
-	Threshold float64   `json:"limit" doc:"threshold above which a measured value counts as abnormal at the current hour of the week; 0 if there is not enough data"`
+	Median    float64   `json:"median" doc:"usual value (median) for the current weekday and hour; the median of all hours if that hour has no data"`
+	Threshold float64   `json:"limit" doc:"highest value that counts as normal for the current weekday and hour; 0 if there is not enough data"`
 	Abnormal  bool      `json:"abnormal,omitempty"`
 	Week      []float64 `json:"week,omitempty" doc:"median of the measured values for each hour of the week, starting on Monday at 00:00 UTC"`
 }

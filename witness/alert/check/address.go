@@ -139,8 +139,8 @@ func (p *addressProbe) describeConnectFailure(err error) api.AddressCheck {
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		failure, problem = api.FailureRefused, "refuses connections"
 	}
-	result := newAddressResult(api.AddressFailed, err, "port %s at the service address %s. "+
-		"The primary %s is reachable at its host's own address",
+	result := newAddressResult(api.AddressFailed, err, "port %s at the service address %s. However, the primary %s "+
+		"is reachable directly",
 		p.port, problem, p.primary.Name)
 	result.Failure = failure
 	return result
@@ -189,8 +189,8 @@ func (p *addressProbe) compareIdentities(ctx context.Context, ownAddress string,
 	fix := "Add the database's credentials to an entry under `endpoints` or to a health check. " +
 		"The witness needs them to identify the server"
 	if p.cluster.Traits().PatroniAPI {
-		fix = "Make sure that Patroni's REST API listens on this address and reports that PostgreSQL is running. " +
-			"The witness can then identify the server. Alternatively, add PostgreSQL credentials to an entry under " +
+		fix = "The witness needs either Patroni's REST API or a PostgreSQL login. Make sure that the API listens on " +
+			"this IP address and reports PostgreSQL as running. Or add PostgreSQL credentials to an entry under " +
 			"`endpoints` or to a health check"
 	}
 	return newAddressResult(api.AddressNotVerified, lastErr,

@@ -110,7 +110,7 @@ func TestProbes(t *testing.T) {
 		"dns resolvers=DNS; name=stale": "unexpected answer for stale. " +
 			"It returned 192.0.2.1 instead of 192.0.2.2",
 		"dns resolvers=DNS; name=moved":                                "no verdict",
-		"dns resolvers=DNS; name=foreign":                              "Set `expect`",
+		"dns resolvers=DNS; name=foreign":                              "List them in `expect`",
 		"dns resolvers=DNS; name=foreign; expect=192.0.2.1, 192.0.2.9": "ok: ",
 		"dns resolvers=DNS; name=none; expect=192.0.2.1":               "returned no address",
 	} {

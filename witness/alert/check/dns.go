@@ -42,8 +42,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		}),
 	})
 	if _, ok := dns.IsDomainName(name); !ok && (name != "" || s.spec.Cluster == "") {
-		s.Add("name: the value must be a DNS name such as db.example.org. " +
-			"To check the DNS name of a cluster's primary, set `cluster` instead")
+		s.Add("name: the value must be a DNS name such as db.example.org. You can omit `name` if you set `cluster`. " +
+			"The check then uses the DNS name of that cluster's primary")
 	}
 	if len(resolvers) > maxResolvers {
 		s.Add("resolvers: at most %d resolvers are allowed", maxResolvers)
@@ -68,8 +68,8 @@ func (c *Checker) newDNSProbe(s *settingsParser) probe {
 		}
 		displayName := strings.TrimSuffix(name, ".")
 		if len(want) == 0 {
-			return fmt.Errorf("the DNS check has no expected address for %s. Set `expect` to the addresses that the "+
-				"name should resolve to, or use a name that the witnesses serve",
+			return fmt.Errorf("the check does not know which addresses %s should resolve to. List them in `expect`, "+
+				"or check a name in one of the witnesses' own DNS zones",
 				displayName)
 		}
 		if len(resolvers) == 0 {

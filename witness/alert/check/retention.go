@@ -174,8 +174,8 @@ func (c *Checker) retentionConditions(s *witness.State) (out []alert.Condition) 
 		if r := evaluate(name); r.status == api.RetentionExpiresEarly {
 			// The text has no age, because each change of the text is written to the Raft log.
 			condition := alert.NewCondition(alert.BackupRetentionShort, name,
-				"the backups of cluster %s do not cover the retention period. The cluster's tier requires %s. Older "+
-					"backups have expired too early",
+				"the backups of cluster %s do not cover the retention period. The cluster's tier requires %s of "+
+					"backups, but the backup tool expired them sooner",
 				name, textutil.FormatDays(r.required))
 			condition.NextSteps = []api.Remedy{{Command: "witnessctl cluster backups " + name}}
 			out = append(out, AddClusterContext(s, name, condition))

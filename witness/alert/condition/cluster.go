@@ -90,7 +90,7 @@ func clusterConditions(v witness.View, c *cluster.Cluster, h health.Health) []al
 // etcd quota. key is the Patroni key whose quota is affected, or "" for the quota of all other
 // keys.
 func clusterQuotaCondition(c *cluster.Cluster, key string, used float64) alert.Condition {
-	usage := "non-Patroni keys under the cluster's etcd prefix use"
+	usage := "non-Patroni keys in this cluster's etcd prefix use"
 	remedy := api.Remedy{
 		Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. " +
 			"Never delete the whole prefix, " +

@@ -28,8 +28,8 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
 				c := alert.NewCondition(alert.PoolOverride, p.Name,
-					"pool %s has a manual override with no expiry. While it is set, %s. The override was set by %s, "+
-						"who gave the reason %q",
+					"DNS pool %s has a manual override with no expiry. Until you remove the override, %s. The "+
+						"override was set by %s, who gave the reason %q",
 					p.Name, describeOverride(f), f.By, f.Reason)
 				add(withSteps(c, api.Remedy{
 					Text:    "remove the override when it is no longer needed:",
@@ -67,9 +67,9 @@ func dnsConditions(s *witness.State) (out []alert.Condition) {
 func describeOverride(override *entry.Override) string {
 	switch override.State {
 	case entry.OverrideHold:
-		return "its DNS responses are frozen"
+		return "the pool's DNS responses are frozen"
 	case entry.OverridePrepare:
-		return "its TTL is lowered"
+		return "the pool's TTL is lowered"
 	case entry.OverridePrimary:
 		return "DNS prefers target " + override.Target
 	}

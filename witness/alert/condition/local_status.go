@@ -182,11 +182,12 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 			amount = fmt.Sprintf("%.1f of %d MiB", float64(u.Used)/(1<<20), u.Limit>>20)
 		}
 		c := alert.NewCondition(alert.WitnessQuotaHigh, u.Port+"/"+u.Resource,
-			"high quota usage on the %s port (%s): %s", u.Port, u.Resource, amount)
+			"clients are using most of the %s port's shared quota for %s (%s)", u.Port, u.Resource, amount)
 		c.Witness = node
 		switch {
 		case u.Owner != "":
-			c.Text += " used by " + u.Owner + ". When the quota is full, only that client's requests are rejected"
+			c.Text = fmt.Sprintf("client %s is using most of its quota for %s on the %s port (%s). "+
+				"When the quota is full, only that client's requests are rejected", u.Owner, u.Resource, u.Port, amount)
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "find out why the client is filling its quota. To see which cluster the client belongs to, " +
@@ -205,7 +206,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 			}
 		case u.Resource == "load":
 			c.Text = "this witness is overloaded and rejects some status updates from database members. The " +
-				"displayed replication lag may be out of date. Lease renewals and failovers have priority"
+				"displayed replication lag may be out of date. The witness handles lease renewals and failovers first"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. " +
@@ -214,9 +215,9 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "unauthenticated":
-			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s connection slots. At "+
-				"the limit, new clients may be unable to connect. Configured hosts and known clients are not "+
-				"affected, because they have a separate limit",
+			c.Text = fmt.Sprintf("the %s port has many unauthenticated connections. They use %s connection slots. "+
+				"When all slots are in use, new clients may be unable to connect. This does not affect known clients "+
+				"or hosts in the Quorate configuration, which have a separate limit",
 				u.Port, amount)
 			c.NextSteps = []api.Remedy{
 				{
@@ -227,8 +228,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "keys":
-			c.Text += " used. When the quota is full, only clusters in the Quorate configuration can still write " +
-				"etcd keys"
+			c.Text += ". When the quota is full, only clusters in the Quorate configuration can still write etcd keys"
 			c.NextSteps = []api.Remedy{
 				{
 					Text:    "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:",
@@ -236,8 +236,7 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		case u.Resource == "connections" && u.Port == "etcd":
-			c.Text += " used by all clients together. Spare capacity is needed, " +
-				"because more clients connect to this witness when another witness fails"
+			c.Text += ". If another witness fails, its clients will need connections to this witness too"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "raise the connection limit. Either set `etcd.max_connections` in witnessd.yaml, or give " +
@@ -247,7 +246,6 @@ func QuotaConditions(node string, uses []connlimit.Usage) (out []alert.Condition
 				},
 			}
 		default:
-			c.Text += " used by all clients together"
 			c.NextSteps = []api.Remedy{
 				{
 					Text: "give each cluster its own service account, so that one cluster cannot use up the shared " +

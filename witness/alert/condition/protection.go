@@ -27,8 +27,8 @@ func protectionConditions(
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
 				lost := alert.NewCondition(alert.EvidenceLost, c.Name+"/"+string(e.Kind),
-					"failover may be blocked if the primary fails and the witnesses cannot power it off. Quorate can "+
-						"no longer fall back on %s to prevent split-brain, because %s",
+					"Quorate can no longer rely on %s to prevent split-brain, because %s. Failover may be blocked "+
+						"if the witnesses cannot power off a failed primary",
 					cluster.DescribeEvidence(e.Kind), e.Reason)
 				out = append(out, withSteps(lost, e.NextSteps...))
 			}

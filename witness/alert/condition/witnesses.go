@@ -63,7 +63,7 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 			}
 		case !info.Voter && witnessHealth.Status.OK():
 			c = withSteps(alert.NewCondition(alert.MembershipChangePending, info.Name,
-				"this witness has joined but is not a voter, so it does not count toward the quorum"),
+				"the witness is not a voter yet, so it does not count toward the quorum"),
 				health.PromoteWitnessStep(info.Name))
 		default:
 			continue
@@ -154,7 +154,8 @@ func formerAddressConditions(s *witness.State, o *Observed, wall time.Time) (out
 		// Reverted means that the witness returned to its previous address within an hour.
 		if len(s.Config.Clusters) > 0 && !former.Reverted && isRecent {
 			out = append(out, withSteps(alert.NewCondition(alert.StaleWitnessAddress, former.Peer,
-				"clients may still be configured with an outdated address. Look for %s", former), api.Remedy{
+				"a witness address is no longer in use. Clients may still be configured with %s",
+				former), api.Remedy{
 				Text: "remove the old witness address from all clients. Check `etcd3.hosts` in Patroni, " +
 					"the quorum device's `host` in corosync.conf, the server lists of witness-agent and " +
 					"fence_witness, and any DNS forwarders. Quorate cannot see these settings, " +

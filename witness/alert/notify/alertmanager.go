@@ -310,9 +310,9 @@ func (am *alertmanager) probe(ctx context.Context) error {
 	}
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
 		return &webhook.Failure{
-			Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, "+
-				"but the receiver's `url` lists %s. In `url`, list every instance of that cluster, and no "+
-				"others", am.url.Host, n, textutil.FormatCount(am.instances, "instance")),
+			Text: fmt.Sprintf("`url` lists %s, but the cluster of %s has %d. Notifications may be duplicated or "+
+				"lost. In `url`, list every instance of that cluster, and no others",
+				textutil.FormatCount(am.instances, "Alertmanager instance"), am.url.Host, n),
 		}
 	}
 	return nil

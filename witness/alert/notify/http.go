@@ -192,8 +192,8 @@ func openChat(format func(*message) jsonObject) func(*receiverBuilder) []target 
 	return func(o *receiverBuilder) []target {
 		var address string
 		o.parseSettings(options.Fields{"secret": &address, "url": func(string) error {
-			return errors.New("put the webhook URL in the `secret` setting instead. That setting is stored " +
-				"encrypted. Anyone who knows the URL can post messages")
+			return errors.New("this setting is not allowed, because anyone who knows the webhook URL can post " +
+				"messages. Put the URL in the `secret` setting, which is stored encrypted")
 		}})
 		u := o.parseURL("secret", address)
 		return []target{

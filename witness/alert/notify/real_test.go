@@ -136,7 +136,7 @@ func TestAlertmanagerForwardsOneShotMessages(t *testing.T) {
 	must.Equal(t, probeReceiver(t, newReceiver("", alert.DriverAlertmanager, "url", m.url)), "faults [] doubts []")
 	must.Contain(t, probeReceiver(t, newReceiver("", alert.DriverAlertmanager, "url", m.url+" "+m.url+"/x")),
 		"404 Not Found. Check that server's log for the cause] doubts",
-		"cluster of size 1, but the receiver's `url` lists 2")
+		"`url` lists 2 Alertmanager instances", "has 1. Notifications may be duplicated or lost")
 	must.NoError(t, m.notifiers["w1"].sendTestLocally(t.Context(), "am"))
 	target := m.notifiers["w1"].currentReceivers()["am"].targets[0]
 	missed := w1.buildMessage(raisedAlert(goneCondition("shop"), resolveAlert), alert.Delivery{LastDue: 2})

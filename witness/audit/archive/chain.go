@@ -47,8 +47,8 @@ func (c *chain) advance(line *Line) (*entry.Event, error) {
 	case line.Gap != nil:
 		gap := line.Gap
 		if gap.From != c.seq+1 || gap.To < gap.From {
-			return nil, fmt.Errorf("the file was edited or is damaged. This line says that events %d to %d were not "+
-				"archived, but that range is invalid. The next expected event is %d",
+			return nil, fmt.Errorf("the file was edited or is damaged. This line records a gap from event %d to "+
+				"event %d. A valid gap would run forward from event %d",
 				gap.From, gap.To, c.seq+1)
 		}
 		c.seq = gap.To

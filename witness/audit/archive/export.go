@@ -170,8 +170,8 @@ func (a *Archive) Export(w io.Writer, want TimeRange, keys []Key, sign SignFunc)
 		return err
 	}
 	if export.header == nil || export.seq != to {
-		return fmt.Errorf("the export is incomplete. "+
-			"The audit archive ends at event %d, but should continue to event %d. Export from another witness",
+		return fmt.Errorf("this witness's audit archive ends at event %d, but the export needs the events up to %d. "+
+			"Export from another witness",
 			export.seq, to)
 	}
 	trailer := Trailer{

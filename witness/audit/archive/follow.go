@@ -74,9 +74,8 @@ func (f *Follower) syncArchive(ctx context.Context) (again bool, wait time.Durat
 		if moveErr != nil {
 			return false, retryInterval
 		}
-		f.queueNote(audit.NoteGap, "witness %s started a new audit archive. "+
-			"Its old archive does not match the witness cluster's current audit log, "+
-			"which is expected after a restore from backup. The old archive was moved to %s",
+		f.queueNote(audit.NoteGap, "witness %s started a new audit archive, because the old one does not match the "+
+			"current audit log. This is normal after a restore from backup. The old archive was moved to %s",
 			f.Archive.opts.Witness, movedTo)
 		return true, 0
 	case err != nil:
@@ -109,9 +108,8 @@ func (f *Follower) reportWriteResult(err error) {
 	}
 	switch {
 	case err != nil && !f.failed:
-		f.Archive.opts.Log.Error("cannot write the audit archive. "+
-			"If writes keep failing, old events will be discarded before this witness has archived them. "+
-			"If the cause is an I/O error, check the disk",
+		f.Archive.opts.Log.Error("cannot write the audit archive. The archive will miss events if writes keep "+
+			"failing. Check the disk if the error is an I/O error",
 			"err", err)
 		f.queueNote(audit.NoteDisk, "witness %s cannot write its audit archive. Cause: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:

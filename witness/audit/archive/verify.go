@@ -263,8 +263,8 @@ func (v *verifier) checkPendingCheckpoints() {
 		switch head, known := v.recentHashes[c.Seq]; {
 		case !known: // The event precedes the file, or was read too long ago.
 		case c.HeadHash != head:
-			v.recordError("the file was tampered with: it does not match the signature of witness %s at event %d. Do "+
-				"not trust the events after event %d",
+			v.recordError("the file was tampered with. It does not match the signature of witness %s at event %d. "+
+				"Do not trust the events after event %d",
 				c.Witness, c.Seq, v.report.VerifiedThrough)
 		default:
 			v.recordSignature(VerifiedSignature{Witness: c.Witness, KeyID: c.KeyID, Seq: c.Seq, Wall: c.Wall})

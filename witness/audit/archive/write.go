@@ -80,8 +80,8 @@ func (a *Archive) appendBatch(state *witness.State) (gap *Gap, more bool, err er
 			before, ok := state.HashBefore(seq)
 			if !ok {
 				return nil, false, errors.New(
-					"cannot start a new audit archive. Its hash chain must continue from the preceding audit event, " +
-						"but this witness no longer has the hash of that event",
+					"cannot start a new audit archive. It must link to the hash of the previous audit event, but " +
+						"this witness no longer has that hash",
 				)
 			}
 			next.header = &Header{

@@ -77,8 +77,8 @@ func (w *worker) recordProgress(ctx context.Context, progress audit.RecordForwar
 	defer cancel()
 	_, err := w.Node.Propose(ctx, progress)
 	if err != nil && ctx.Err() == nil {
-		w.Log.Info("an update of an audit collector's delivery progress failed. Unless newer progress is saved, the "+
-			"collector may receive some events twice",
+		w.Log.Info("cannot record which events an audit collector has received. The collector may receive some "+
+			"events twice",
 			"collector", w.spec.Name, "err", err)
 	}
 	return err == nil
@@ -140,9 +140,8 @@ func (w *worker) runSession(ctx context.Context) (progressed bool, err error) {
 			}
 			if !w.recordProgress(ctx, next) {
 				return progressed, errors.New(
-					"the witnesses could not record which events were already delivered. " +
-						"Sending resumes automatically when they can. " +
-						"Check that the witnesses have quorum",
+					"the witnesses could not record which events the collector has received. Quorate retries " +
+						"automatically. Check that the witnesses have quorum",
 				)
 			}
 			progressed = true

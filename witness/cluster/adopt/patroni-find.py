@@ -228,13 +228,14 @@ def find_member(args):
         plain = {m.source for m in members if "@" not in m.unit}
         members = [m for m in members if "@" not in m.unit or m.source not in plain]
     if not members:
-        stop("no process and no systemd service on this host runs a member of %s. Its members are %s. If Patroni "
-             "is stopped and has no service, add --no-restart and the path of its configuration. If it runs in a "
-             "container, configure it manually (docs/guides/patroni.md)" % (H["scope"], ", ".join(H["members"])))
+        stop("no Patroni process or systemd service for cluster %s was found on this host. The script looked for "
+             "these members: %s. If Patroni is stopped and has no service, run the script with --no-restart and the "
+             "path of Patroni's configuration. If Patroni runs in a container, configure it manually "
+             "(docs/guides/patroni.md)" % (H["scope"], ", ".join(H["members"])))
     if len(members) > 1:
         choices = ", ".join("%s (%s)" % (m.source, m.unit or "no service") for m in members)
-        stop("several configurations on this host belong to %s. They are %s. Add the path of one to the command, or "
-             "enable only one of their services" % (H["scope"], choices))
+        stop("this host has several Patroni configurations for cluster %s. They are %s. Pass the path of the right "
+             "one to the script, or enable only one of these services" % (H["scope"], choices))
     return members[0]._replace(unit="") if args.no_restart else members[0]
 
 
@@ -242,22 +243,23 @@ def config_errors(member):
     """Returns the reasons why a member's configuration cannot be adopted."""
     errors = []
     if not member.files:
-        errors.append("Patroni is configured only by environment variables. Move them to a file, or set the "
-                      "PATRONI_ETCD3_* variables manually (docs/guides/patroni.md)")
+        errors.append("Patroni has no configuration file that the script can edit. Move Patroni's settings from "
+                      "environment variables to a file, or set the PATRONI_ETCD3_* variables manually "
+                      "(docs/guides/patroni.md)")
     if setting(member.config, "citus", "group") is not None:
-        errors.append("this member belongs to a Citus group, and the script cannot move several groups together. "
-                      "Configure the groups manually (docs/guides/patroni.md)")
+        errors.append("this member belongs to a Citus cluster, which the script does not support. Configure each "
+                      "Citus group manually (docs/guides/patroni.md)")
     if key_prefix(member.config) != H["prefix"]:
-        errors.append("Patroni keeps its keys in %s, but the witnesses expect them in %s. Run `witnessctl cluster "
+        errors.append("Patroni uses the DCS path %s, but the witnesses expect %s. Run `witnessctl cluster "
                       "remove %s`, and adopt the cluster again with --namespace %s"
                       % (key_prefix(member.config), H["prefix"], H["cluster"],
                          member.config.get("namespace", "service")))
     if "kubernetes" in member.config:
-        errors.append("Patroni uses Kubernetes as its DCS, so the Services would no longer follow the primary. "
-                      "This setup is not supported")
+        errors.append("Patroni uses Kubernetes as its DCS, which is not supported. With the witnesses as the DCS, "
+                      "the Kubernetes Services would no longer follow the primary")
     if is_true(setting(member.config, "consul", "register_service")):
-        errors.append("Patroni registers a Consul service, which would disappear when Patroni leaves Consul. "
-                      "Route the clients in another way, and turn off consul.register_service")
+        errors.append("Patroni registers a service in Consul. That service disappears when Patroni leaves Consul. "
+                      "Give its clients another way to find the database, then turn off consul.register_service")
     for path in member.files:
         # A symbolic link that the database user owns must not make root edit another user's file.
         if os.lstat(path).st_uid not in (0, os.stat(path).st_uid):
@@ -277,8 +279,9 @@ def service_errors(member, no_restart):
     elif member.unit:
         variables = sorted(set(variables) - set(unit_environment(member.unit)))
     if variables:
-        errors.append("the program that starts Patroni sets %s, which would override the new configuration. Move "
-                      "these settings to %s, and restart Patroni while it is paused"
+        errors.append("the program that starts Patroni sets %s in the environment. That would override the new "
+                      "configuration. Move each setting from the environment to %s. Then pause the cluster and "
+                      "restart Patroni"
                       % (", ".join(variables), member.path))
     if member.unit and member.program.pid:
         errors += restart_errors(member.unit)
@@ -304,10 +307,11 @@ def start_time_errors(member):
     difference = abs(boot_time + start_ticks / os.sysconf("SC_CLK_TCK") - recorded)
     if not recorded or difference <= 3:
         return []
-    return ["after a restart, Patroni would not recognize the running PostgreSQL. The start time in postmaster.pid "
-            "differs from that of the process by %.1f s, because the clock was changed or PostgreSQL started slowly. "
-            "First restart PostgreSQL, which disconnects its clients. If Patroni shows this member as running, use "
-            "`patronictl -c %s restart %s %s`. Otherwise run `pg_ctl restart -D %s` as the user %s"
+    return ["the start time in postmaster.pid is off by %.1f s, because the clock was changed or PostgreSQL started "
+            "slowly. After a restart, Patroni would not recognize the running PostgreSQL.\n"
+            "  Restart PostgreSQL first. This disconnects its clients.\n"
+            "  If Patroni shows this member as running, run `patronictl -c %s restart %s %s`.\n"
+            "  Otherwise, run `pg_ctl restart -D %s` as the user %s"
             % (difference, member.source, H["scope"], member.name, data_dir, member.user)]
 
 
@@ -315,15 +319,16 @@ def restart_errors(unit):
     """Returns the ways in which a restart of Patroni's service would disconnect clients."""
     errors = []
     if systemctl_show("KillMode", unit) != "process":
-        errors.append("restarting %s would stop PostgreSQL. Set KillMode=process with `systemctl edit %s`"
-                      % (unit, unit))
+        errors.append("%s does not have KillMode=process, so restarting it would stop PostgreSQL. "
+                      "Set KillMode=process with `systemctl edit %s`" % (unit, unit))
     if "pg_ctl" in systemctl_show("ExecStop,ExecStopPost", unit):
-        errors.append("restarting %s would stop PostgreSQL, because ExecStop or ExecStopPost runs pg_ctl. Remove that "
-                      "command until the member has moved" % unit)
+        errors.append("%s runs pg_ctl in ExecStop or ExecStopPost, so restarting it would stop PostgreSQL. "
+                      "Remove that command. You can put it back after this script has succeeded" % unit)
     for other in sorted(set(systemctl_show("RequiredBy,BoundBy,ConsistsOf", unit).split())):
         # The script keeps the virtual IP assigned while vip-manager restarts.
         is_harmless = not other.endswith(".service") or "vip-manager" in systemctl_show("ExecStart", other)
         if not is_harmless and systemctl_show("ActiveState", other) == "active":
-            errors.append("restarting %s would restart %s too. In that unit, replace Requires, BindsTo or PartOf with "
-                          "Wants until the member has moved" % (unit, other))
+            errors.append("%s depends on %s, so restarting Patroni would restart %s too. In %s, replace Requires, "
+                          "BindsTo or PartOf with Wants. You can undo that after this script has succeeded"
+                          % (other, unit, other, other))
     return errors

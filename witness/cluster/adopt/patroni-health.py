@@ -51,9 +51,9 @@ def health_check_errors(member):
     try:
         nft("--check", "-f", "-", rules=divert_rule(member, 1))
     except Failure as err:
-        return ["load balancers may close client connections while Patroni restarts. The script normally uses nftables "
-                "to answer their health checks during the restart, but cannot do so here (%s). "
-                "Install nftables, or add --allow-failed-health-checks" % err]
+        return ["the script cannot use nftables (%s). It needs nftables to answer load balancer health checks while "
+                "Patroni restarts. If those checks fail, load balancers may close client connections.\n"
+                "  Install nftables, or add --allow-failed-health-checks to accept that risk" % err]
     return []
 
 

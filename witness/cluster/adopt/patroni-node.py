@@ -1,8 +1,8 @@
-"""Configures the Patroni of this host to use the witnesses. Written by `witnessctl cluster adopt`.
+"""Configures Patroni on this host to use the witnesses. Written by `witnessctl cluster adopt`.
 
 Run it as root on one host after the other, the primary first. It is safe to run it again.
 Pause a running cluster first, so that PostgreSQL keeps running while Patroni restarts.
-If the witnesses do not confirm the member, the script restores the previous configuration.
+If Patroni fails to register with the witnesses, the script restores the previous configuration.
 The script contains the private keys of all members. Delete it when all hosts are done.
 
 Exit codes: 0 done, 1 failed (the message says whether anything was changed), 2 wrong usage."""
@@ -131,7 +131,7 @@ class Witnesses:
             "compare": [{"key": key, "target": "MOD", "mod_revision": revision}],
             "success": [{"request_put": {"key": key, "value": encode(json.dumps(settings))}}]})
         if not response.get("succeeded"):
-            raise Pending("another client has changed Patroni's dynamic configuration")
+            raise Pending("another program changed Patroni's dynamic configuration at the same time")
 
 
 def encode(text):
@@ -210,10 +210,11 @@ def choose_watchdog(member):
         return verify_watchdog(member, dynamic_settings(member), needed)
     except Unusable as err:
         if needed:
-            stop("site failover needs a watchdog, and this host has no usable one.\n  Reason: %s.\n"
-                 "  To do without a watchdog, run `witnessctl cluster adopt` again with another value for "
-                 "--site-failover" % err)
-        print("%s: a failover will not rely on this host's watchdog. Reason: %s." % (member.name, err))
+            stop("this host has no usable watchdog, and site failover needs one.\n  Reason: %s.\n"
+                 "  If you cannot provide a watchdog, run `witnessctl cluster adopt` again with "
+                 "`--site-failover sync` or `--site-failover manual`" % err)
+        print("%s: this host has no usable watchdog, so a failover will not rely on one. The script continues.\n"
+              "  Reason: %s." % (member.name, err))
         return None
 
 
@@ -255,8 +256,8 @@ def render_config(member, watchdog):
         has_only_witnesses = {name: config[name] for name in dcs_names(config)} == yaml.safe_load(section)
         if has_only_witnesses and unedited_settings(config) == unedited_settings(merge_files(member.files)):
             return files
-    stop("%s cannot be edited safely. Write its top-level keys in block style, without anchors in the sections "
-         "for the DCS, watchdog and tags" % member.source)
+    stop("the script cannot safely edit the YAML in %s. Write the top-level keys in block style, not inside {...}. "
+         "Remove any anchors (&name) from the DCS, watchdog and tags sections" % member.source)
 
 
 def write_certificates(changes, member):
@@ -331,15 +332,15 @@ class Adoption:
         dependencies = systemctl_show("Requires,BindsTo,PartOf", member.unit).split() if member.unit else []
         for unit in sorted(set(dependencies)):
             if re.search("etcd|consul|zookeeper", unit):
-                print("Warning: stopping %s would stop Patroni too. Remove that dependency from %s before you retire "
-                      "the old DCS." % (unit, member.unit))
+                print("Warning: %s depends on %s, so stopping the old DCS would stop Patroni too. "
+                      "Remove that dependency before you retire the old DCS." % (member.unit, unit))
         if is_configured(member) or not has_primary_role(self.state):
             return
         settings = dynamic_settings(member)
         if is_true(settings.get("synchronous_mode")) and not is_true(settings.get("synchronous_mode_strict")):
-            print("Warning: replication will be asynchronous for a while. That starts when the script moves the "
-                  "primary to the witnesses, and ends when it has moved the first standby. "
-                  "To prevent that, turn on synchronous_mode_strict first.")
+            print("Warning: replication will be asynchronous while only the primary uses the witnesses. It becomes "
+                  "synchronous again after you run this script on a standby. "
+                  "To keep it synchronous, turn on synchronous_mode_strict first.")
 
     def check_patroni(self):
         try:
@@ -350,7 +351,7 @@ class Adoption:
                     "certificate, set ctl.certfile and ctl.keyfile" % err]
         if self.state.get("pause") or self.args.check:
             return []
-        return ["pause the cluster first. Otherwise, restarting Patroni would also stop PostgreSQL. "
+        return ["the cluster is not paused, so restarting Patroni would also stop PostgreSQL. "
                 "Run `patronictl -c %s pause --wait`" % self.member.source]
 
     def check_witnesses(self):
@@ -363,7 +364,7 @@ class Adoption:
             return []
         leader = self.keys["leader"].value if "leader" in self.keys else ""
         if has_primary_role(self.state) and leader not in ("", self.member.name):
-            return ["this member runs as a primary, but the leader key at the witnesses names %s. Find out which "
+            return ["this member runs as a primary, but the witnesses have %s as the leader. Find out which "
                     "member is the real primary" % leader]
         if not has_primary_role(self.state) and not leader:
             return ["this member is a standby, and the witnesses have no leader key for its cluster. "
@@ -388,7 +389,7 @@ class Adoption:
         variables = dcs_variables(unit_environment(member.unit))
         if variables:
             unset = systemctl_show("UnsetEnvironment", member.unit).split() + variables
-            self.changes.write_drop_in(member.unit, DROP_IN, "These variables name the old DCS.",
+            self.changes.write_drop_in(member.unit, DROP_IN, "It unsets the variables for the old DCS.",
                                        ["UnsetEnvironment=" + " ".join(unset)])
         for vip in self.virtual_ips:
             if vip.manager.reads_dcs:
@@ -414,7 +415,8 @@ class Adoption:
         if state.get("watchdog_failed"):
             raise Failure("Patroni cannot open its watchdog. Check the permissions of the device")
         if any(before == 200 and now != 200 for before, now in zip(self.roles, roles)):
-            raise Pending("Patroni does not report its previous role. See `journalctl -u %s`" % unit)
+            raise Pending("Patroni does not report the same role as before the restart. "
+                          "See `journalctl -u %s`" % unit)
         return state
 
     def check_registered(self):
@@ -470,13 +472,13 @@ class Adoption:
         for vip in self.restarted_ips:
             vip.restart_manager()
         wait_for(self.args.timeout, self.check_returned)
-        return ("The previous configuration was restored, and Patroni runs with it again. The cluster is still paused, "
-                "so there is no failover. Fix the cause and run the script again. Resume the cluster only while all "
-                "members use the same DCS.")
+        return ("The previous configuration was restored, and Patroni is running again.\n"
+                "The cluster is still paused, so it cannot fail over. Fix the cause and run the script again.\n"
+                "Do not resume the cluster until all members use the same DCS.")
 
     def check_returned(self):
         if not self.check_responding().get("dcs_last_seen"):
-            raise Pending("Patroni has not reached its previous DCS")
+            raise Pending("Patroni has not reconnected to its previous DCS")
         for vip in self.virtual_ips:
             vip.check_assigned()
 
@@ -493,8 +495,8 @@ class Adoption:
             try:
                 outcome = self.roll_back()
             except (Failure, OSError, subprocess.CalledProcessError) as err:
-                outcome = "THE ROLLBACK FAILED TOO: %s. Keep the cluster paused until Patroni runs again." % err
-        sys.exit("%s was not moved to the witnesses. Cause: %s.\n%s" % (self.member.name, cause, outcome))
+                outcome = "THE ROLLBACK FAILED TOO: %s. Keep the cluster paused until Patroni works again." % err
+        sys.exit("%s was not switched to the witnesses. Cause: %s.\n%s" % (self.member.name, cause, outcome))
 
     def protect_clients(self, protections):
         for vip in self.virtual_ips if self.member.unit else []:
@@ -514,13 +516,13 @@ class Adoption:
             print("Warning: PostgreSQL was restarted together with %s." % self.member.unit)
         for vip in self.virtual_ips:
             if vip in self.restarted_ips:
-                kept = ", and this host kept %s" % vip.manager.ip if vip.entry else ""
+                kept = ", and this host kept the virtual IP %s" % vip.manager.ip if vip.entry else ""
                 print("%s uses the witnesses%s." % (vip.manager.program.unit, kept))
             elif vip.manager.reads_dcs:
-                print("%s is stopped. It is configured for the witnesses." % vip.manager.program.unit)
+                print("%s is not running. It will use the witnesses when it starts." % vip.manager.program.unit)
         remaining = [name for name in H["members"] if name not in members]
         if remaining:
-            print("Next, run the script on the hosts of: %s." % ", ".join(remaining))
+            print("Next, run the script on each remaining member: %s." % ", ".join(remaining))
 
     def report_check(self):
         member = self.member
@@ -547,13 +549,14 @@ def missing_settings(member, settings):
         if value is None:
             missing.append(name)
         elif not is_true(value):
-            print("Warning: %s is turned off, so %s. It was left unchanged." % (name, impact))
+            print("Warning: %s is turned off, so %s. The script did not change this setting." % (name, impact))
     if H["site_failover"] == "sync" and not is_true(settings.get("synchronous_mode")):
         if H["enable_sync"]:
             missing.append("synchronous_mode")
         else:
-            print("Warning: synchronous_mode is off in the running cluster, so site failover may be manual. "
-                  "Run `witnessctl cluster adopt` again with --site-failover.")
+            print("Warning: synchronous_mode is off in the running cluster, so a site failure may need a manual "
+                  "failover. To turn it on, run `witnessctl cluster adopt` again with `--site-failover sync`, "
+                  "and run the new script.")
     return missing
 
 
@@ -566,7 +569,7 @@ def enable_settings(member, witnesses, keys):
     command = "patronictl -c %s edit-config --force --quiet" % member.source
     command += "".join(" -s %s=true" % name for name in missing)
     if not member.unit:
-        print("When Patroni is running, run: %s" % command)
+        print("After Patroni has started, turn on the missing settings with: %s" % command)
         return
 
     def update():
@@ -580,8 +583,8 @@ def enable_settings(member, witnesses, keys):
     try:
         wait_for(15, update)
     except Pending as err:
-        sys.exit("%s uses the witnesses, but Patroni's settings are incomplete: %s. Run: %s"
-                 % (member.name, err, command))
+        sys.exit("%s uses the witnesses, but the script could not turn on %s.\nCause: %s.\nRun: %s"
+                 % (member.name, ", ".join(missing), err, command))
     print("Turned on for the cluster: %s." % ", ".join(missing))
 
 
@@ -591,13 +594,14 @@ def parse_arguments():
     add = parser.add_argument
     add("files", nargs="*", metavar="PATH", help="Patroni's configuration file or directory (default: detected)")
     add("--check", action="store_true",
-        help="only check whether this host can be moved, even if Patroni is not paused")
+        help="run the checks and change nothing; the cluster need not be paused")
     add("--no-restart", action="store_true", help="only write the files, for hosts without systemd")
-    add("--user", default="postgres", help="with --no-restart, the user of a stopped Patroni (default: postgres)")
+    add("--user", default="postgres",
+        help="the OS user that runs Patroni; used only with --no-restart while Patroni is stopped (default: postgres)")
     add("--ignore-reader", action="append", default=[], metavar="NAME",
         help="continue although this program or address reads the old DCS; can be repeated")
     add("--allow-failed-health-checks", action="store_true",
-        help="do not answer the health checks of load balancers while Patroni restarts")
+        help="let load balancer health checks fail while Patroni restarts; clients may be disconnected")
     add("--timeout", type=int, default=90, metavar="SECONDS",
         help="how long to wait for each restarted service before rolling back (default: 90)")
     return parser.parse_args()

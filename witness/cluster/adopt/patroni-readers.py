@@ -74,11 +74,11 @@ def reader_errors(member, ignored):
     readers = connected_readers(member)
     for name in TEMPLATE_PROGRAMS:
         for program in installed_programs(name):
-            readers[name] = ("%s (%s) may generate files from the old DCS. Without the cluster's keys, those files "
-                             "would list no members" % (name, program.unit or "process %d" % program.pid))
-    return ["%s. The cluster's keys will expire in the old DCS after Patroni has moved to the witnesses. "
-            "Stop and disable this program until it can use the witnesses. "
-            "If it does not read the keys of %s, add --ignore-reader %s" % (text, H["cluster"], name)
+            readers[name] = ("%s (%s) may build its list of database servers from the old DCS"
+                             % (name, program.unit or "process %d" % program.pid))
+    return ["%s. After Patroni switches to the witnesses, this program would find no members there.\n"
+            "  Stop and disable the program until it can use the witnesses.\n"
+            "  If it does not read the keys of cluster %s, add --ignore-reader %s instead" % (text, H["cluster"], name)
             for name, text in sorted(readers.items()) if name not in ignored]
 
 
@@ -107,8 +107,9 @@ def find_vip_managers(ignored):
                                        for name in ("ip", "interface", "dcs-type", "trigger-key"))
             manager = VIPManager(program, str(ipaddress.ip_address(ip)), interface, dcs != "patroni")
         except (OSError, yaml.YAMLError, AttributeError, ValueError) as err:
-            errors.append("the configuration of vip-manager (%s) cannot be read: %s. Correct it, or add "
-                          "--ignore-reader vip-manager" % (program.unit or program.pid, err))
+            errors.append("the script cannot read the configuration of vip-manager (%s): %s.\n"
+                          "  Correct the configuration, or add --ignore-reader vip-manager to leave vip-manager "
+                          "as it is" % (program.unit or program.pid, err))
             continue
         if not manager.reads_dcs or re.sub("/+", "/", "/" + key).startswith(H["prefix"]):
             managers.append(manager)
@@ -130,20 +131,21 @@ def vip_manager_errors(member, manager):
     if not manager.reads_dcs:
         return []
     if program.pid and not speaks_etcd3("/proc/%d/exe" % program.pid):
-        cause = "it supports only the etcd v2 API. Upgrade it to version 2 or later first"
+        cause = "the running vip-manager supports only the etcd v2 API. Upgrade it to version 2 or later first"
     elif not member.unit:
-        cause = "the script restarts no service with --no-restart. Move it manually (docs/reference/etcd.md)"
+        cause = "--no-restart forbids restarting it. Reconfigure vip-manager manually (docs/reference/etcd.md)"
     elif arguments_of("vip-manager", command) is None:
-        cause = "no systemd service starts it directly. Move it manually (docs/reference/etcd.md)"
+        cause = "no systemd service starts it directly. Reconfigure vip-manager manually (docs/reference/etcd.md)"
     elif not speaks_etcd3(shutil.which(command[0]) or command[0]):
         cause = "%s supports only the etcd v2 API. Upgrade it to version 2 or later first" % command[0]
     elif program.user not in ("root", member.user):
-        cause = "%s cannot read the member's certificate. Run it as root or as %s" % (program.user, member.user)
+        cause = ("its user %s cannot read Patroni's client certificate. Run vip-manager as root or as %s"
+                 % (program.user, member.user))
     if not cause:
         return []
-    return ["vip-manager would remove the virtual IP %s after Patroni has left the old DCS. vip-manager cannot be "
-            "moved to the witnesses, because %s. To continue anyway, add --ignore-reader vip-manager"
-            % (manager.ip, cause)]
+    return ["the script cannot point vip-manager at the witnesses, because %s.\n"
+            "  If vip-manager stays on the old DCS, it will remove the virtual IP %s.\n"
+            "  To continue anyway, add --ignore-reader vip-manager" % (cause, manager.ip)]
 
 
 def speaks_etcd3(executable):
@@ -190,8 +192,10 @@ class VirtualIP:
         if self.copy and self.is_assigned():
             subprocess.run(["ip", "address", "delete"] + self.copy)
         elif self.copy:
-            print("Warning: vip-manager has not assigned %s again. A temporary copy of the address expires in a few "
-                  "minutes. Fix vip-manager, and run `ip address delete %s` before you resume the cluster."
+            print("Warning: vip-manager has not brought the virtual IP %s back up. The script added that address "
+                  "temporarily, and it expires in a few minutes.\n"
+                  "Fix vip-manager. Before you resume the cluster, remove the temporary address with "
+                  "`ip address delete %s`."
                   % (self.manager.ip, " ".join(self.copy)), file=sys.stderr)
 
     def restart_manager(self):
@@ -204,7 +208,7 @@ class VirtualIP:
 
     def check_assigned(self):
         if self.entry and not self.is_assigned():
-            raise Pending("vip-manager has not assigned %s again" % self.manager.ip)
+            raise Pending("vip-manager has not brought the virtual IP %s back up" % self.manager.ip)
 
     def check_moved(self):
         unit = self.manager.program.unit

@@ -46,7 +46,7 @@ def require_stoppable(path, nowayout):
         raise Unusable("%s has nowayout set, so every switchover and every pause would reset the host. "
                        "Load its driver with nowayout=0" % path)
     if nowayout not in ("0", "N"):
-        raise Unusable("the kernel does not report whether %s can be stopped (nowayout), so it was not tested. "
+        raise Unusable("the script cannot safely test %s, because the kernel does not report its nowayout setting. "
                        "Use a kernel with CONFIG_WATCHDOG_SYSFS" % path)
 
 
@@ -114,7 +114,7 @@ def require_unused(device):
                            "set RuntimeWatchdogSec=0 in /etc/systemd/system.conf"
                            % (device.path, read_attribute("/proc", pid, "comm"), pid))
     if read_attribute(device.state) == "active":
-        raise Unusable("%s is already running. Find out what started it" % device.path)
+        raise Unusable("the timer of %s is already running. Find out what started it" % device.path)
 
 
 def require_no_other_patroni(device, config_path, config):
@@ -129,8 +129,8 @@ def require_no_other_patroni(device, config_path, config):
             continue
         section = other.get("watchdog") or {}
         if is_other and not is_off(section) and device_number(section.get("device", "/dev/watchdog")) in device.numbers:
-            raise Unusable("the Patroni that is configured in %s also uses %s. "
-                           "Set `watchdog: {mode: off}` in that file" % (path, device.path))
+            raise Unusable("another Patroni instance on this host also uses %s. "
+                           "Set `watchdog: {mode: off}` in %s" % (device.path, path))
 
 
 def require_available_after_boot(device, unit):
@@ -171,8 +171,9 @@ def keep_feeding(device):
     with open(device.path, "wb", buffering=0) as f:
         feeder = subprocess.Popen(["sh", "-c", "while echo 1; do sleep 1; done"], stdin=subprocess.DEVNULL, stdout=f,
                                   stderr=subprocess.DEVNULL, start_new_session=True)
-    raise Unusable("%s did not stop after the test. Process %d now feeds it so that the host is not reset. "
-                   "Reboot the host in a maintenance window" % (device.path, feeder.pid))
+    raise Unusable("%s did not stop after the test. The script started process %d to keep feeding it. "
+                   "Do not kill that process, or the host will be reset. Reboot the host in a maintenance window"
+                   % (device.path, feeder.pid))
 
 
 def probe_device(device, timeout, loop_wait):
@@ -194,11 +195,12 @@ def probe_device(device, timeout, loop_wait):
         raise Unusable("%s only raises an alarm and does not reset the host. Use another watchdog" % device.path)
     # The IPMI driver implements magic close without announcing it.
     if not options & WDIOF_MAGICCLOSE and device.identity != "IPMI":
-        raise Unusable("%s stops when Patroni crashes (no magic close). Use another watchdog" % device.path)
+        raise Unusable("%s would not reset the host if Patroni crashed, because its driver has no magic close "
+                       "support. Use another watchdog" % device.path)
     # Patroni refuses a longer timeout. A much shorter one would reset the host during a slow loop.
     if not max(timeout - 1, loop_wait + 1) <= actual <= timeout:
-        raise Unusable("%s uses a timeout of %d s, and Patroni needs %d s. Set the timeout of its driver in "
-                       "/etc/modprobe.d, or change safety_margin" % (device.path, actual, timeout))
+        raise Unusable("%s uses a timeout of %d s, and Patroni needs %d s. Set the driver's timeout in "
+                       "/etc/modprobe.d, or change Patroni's watchdog.safety_margin" % (device.path, actual, timeout))
 
 
 def can_write(user, path):
@@ -232,10 +234,11 @@ def watchdog_timeout(section, settings):
     loop_wait = int(settings.get("loop_wait", 10))
     margin = section["safety_margin"]
     if not isinstance(margin, int) or (margin != -1 and margin < MIN_SAFETY_MARGIN):
-        raise Unusable("safety_margin is %r. Set it to %d or more, or to -1" % (margin, MIN_SAFETY_MARGIN))
+        raise Unusable("Patroni's watchdog.safety_margin is %r, but must be at least %d (or -1)"
+                       % (margin, MIN_SAFETY_MARGIN))
     timeout = ttl // 2 if margin == -1 else ttl - margin
     if timeout <= loop_wait:
-        raise Unusable("the watchdog's timeout would be %d s, but Patroni feeds it only every %d s. "
+        raise Unusable("the watchdog's timeout (%d s) must be longer than Patroni's loop_wait (%d s). "
                        "Raise ttl or lower loop_wait" % (timeout, loop_wait))
     return timeout, loop_wait
 
@@ -257,7 +260,7 @@ def verify_watchdog(member, settings, needed):
     if driver == "testing":
         return Watchdog(section, verify_pipe(path, member.user), timeout)
     if driver != "default" or device_number(path) is None:
-        raise Unusable("%s with the driver %r is not a watchdog. Correct the section in %s"
+        raise Unusable("Patroni's watchdog device (%s) or driver (%r) is invalid. Correct the watchdog section in %s"
                        % (path, driver, member.path))
     device = describe_device(path, device_number(path))
     require_unused(device)
@@ -265,7 +268,7 @@ def verify_watchdog(member, settings, needed):
     if member.unit:
         require_available_after_boot(device, member.unit)
     elif not can_write(member.user, path):
-        raise Unusable("the user %s cannot open %s. Grant access with a udev rule, so that it survives a reboot"
+        raise Unusable("the user %s cannot open %s. Grant permanent access with a udev rule"
                        % (member.user, path))
     probe_device(device, timeout, loop_wait)
     return Watchdog(section, device, timeout)

@@ -92,8 +92,8 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 	namespace, scope := path.Split(location.keyPrefix())
 	namespace = strings.TrimSuffix(namespace, "/")
 	if namespace == "" {
-		return nil, errors.New("the cluster cannot be adopted, because the witnesses do not support Patroni's " +
-			"namespace \"/\". Migrate the cluster manually to another namespace, " +
+		return nil, errors.New("cannot adopt the cluster, because its Patroni namespace is \"/\". " +
+			"The witnesses do not support that namespace. Migrate the cluster manually to another namespace, " +
 			"such as /service (see docs/guides/patroni.md)")
 	}
 	if namespace == defaultNamespace {

@@ -120,8 +120,8 @@ func availableFailover(config *dynamicConfig, nodes []node) SiteFailover {
 func (c *dynamicConfig) configWarnings() []string {
 	var notes []string
 	if least := c.LoopWait + 2*c.RetryTimeout; least > c.TTL {
-		notes = append(notes, fmt.Sprintf("the primary can lose its lease if the witnesses respond slowly. "+
-			"Patroni's ttl is too short: it is less than loop_wait + 2 × retry_timeout. "+
+		notes = append(notes, fmt.Sprintf("Patroni's ttl is less than loop_wait + 2 × retry_timeout. "+
+			"The primary can lose its lease if the witnesses respond slowly. "+
 			"Run `patronictl -c /etc/patroni/config.yml edit-config -s ttl=%d`", least))
 	}
 	if isTurnedOff(c.FailsafeMode) {

@@ -37,8 +37,8 @@ type patroniFile struct {
 	Watchdog watchdogSection `yaml:"watchdog"`
 }
 
-const environmentAdvice = "This setting may come from a PATRONI_* environment variable. " +
-	"If so, pass the URL of Patroni's REST API instead of files"
+const environmentAdvice = "Patroni may get it from a PATRONI_* environment variable. " +
+	"If so, give this command the URL of Patroni's REST API instead of the files"
 
 // memberName returns the top-level name, or postgresql.name if the top-level name is not set.
 func (p *patroniFile) memberName() string { return cmp.Or(p.Name, p.PostgreSQL.Name) }
@@ -56,10 +56,10 @@ func (p *patroniFile) keyLocation() keyLocation {
 func (p *patroniFile) toNode() (node, []error) {
 	var errs []error
 	if p.Scope == "" {
-		errs = append(errs, errors.New("scope is missing. "+environmentAdvice))
+		errs = append(errs, errors.New("the setting `scope` is missing. "+environmentAdvice))
 	}
 	if p.memberName() == "" {
-		errs = append(errs, errors.New("name is missing. "+environmentAdvice))
+		errs = append(errs, errors.New("the setting `name` is missing. "+environmentAdvice))
 	}
 	host, port, err := p.postgresAddress()
 	if err != nil {

@@ -98,12 +98,12 @@ func TestPatroniScriptKeepsAndPublishesTheWatchdog(t *testing.T) {
 func TestPatroniScriptDoesNotRequireAnUnusableWatchdog(t *testing.T) {
 	const pipe = "watchdog: {driver: testing, device: PIPE}\n"
 	for want, extra := range map[string]string{
-		"does not exist":        "watchdog: {device: /nowhere}\ntags: {quorate_watchdog: {mode: stale}}\n",
-		"no process reads":      pipe,
-		"is not a watchdog":     "watchdog: {device: PIPE}\n",
-		"can be stopped":        "watchdog: {device: /dev/null}\n",
-		"safety_margin is 2":    "watchdog: {driver: testing, device: PIPE, safety_margin: 2}\n",
-		"feeds it only every 9": pipe + "bootstrap: {dcs: {ttl: 12, loop_wait: 9}}\n",
+		"does not exist":               "watchdog: {device: /nowhere}\ntags: {quorate_watchdog: {mode: stale}}\n",
+		"no process reads":             pipe,
+		"Correct the watchdog section": "watchdog: {device: PIPE}\n",
+		"cannot safely test":           "watchdog: {device: /dev/null}\n",
+		"safety_margin is 2":           "watchdog: {driver: testing, device: PIPE, safety_margin: 2}\n",
+		"loop_wait (9 s)":              pipe + "bootstrap: {dcs: {ttl: 12, loop_wait: 9}}\n",
 	} {
 		t.Run(want, func(t *testing.T) {
 			h := newScriptHost(t, FailoverWatchdog, extra)
@@ -185,7 +185,9 @@ func TestPatroniScriptReportsAllUnsupportedSettings(t *testing.T) {
 	if err == nil {
 		t.Error("the script succeeded")
 	}
-	for _, want := range []string{"nothing was changed", "--namespace /db", "Citus", "Consul service", "Kubernetes"} {
+	for _, want := range []string{
+		"nothing was changed", "--namespace /db", "Citus", "service in Consul", "Kubernetes",
+	} {
 		must.Contain(t, out, want)
 	}
 	must.Equal(t, string(must.ReadFile(t, h.path("config.yml"))), before, "the file after a refusal")

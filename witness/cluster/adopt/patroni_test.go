@@ -104,8 +104,8 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 		must.Equal(t, describeCluster(must.Get(ParsePatroniFiles(makeSources(texts...)))(t)), want, texts)
 	}
 	for want, texts := range map[string][]string{
-		"name is missing":                            {at},
-		"scope is missing":                           {at},
+		"`name` is missing":                          {at},
+		"`scope` is missing":                         {at},
 		"connect_address is missing":                 {pg1 + "postgresql: {listen: '0.0.0.0:5432'}"},
 		`namespace "/"`:                              {pg1 + at + "namespace: /"},
 		"have the member name pg1":                   {pg1 + at, pg1 + at},

@@ -37,7 +37,7 @@ func TestWatchdogOnARealKernel(t *testing.T) {
 		"held":             "in use by python3",
 		"systemd":          "in use by systemd",
 		"sandbox":          "cannot open devices",
-		"second Patroni":   "other.yml also uses",
+		"second Patroni":   "also uses /dev/watchdog. Set `watchdog: {mode: off}` in /etc/patroni/other.yml",
 		"IPMI by default":  "uses a timeout of 10 s",
 		"IPMI":             "verified ipmi_watchdog 15",
 		"nowayout":         "has nowayout set",

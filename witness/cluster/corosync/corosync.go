@@ -115,9 +115,9 @@ func (Kind) CheckMemberRemovals(_ *cluster.Registry, c *cluster.Cluster, next *c
 		mayUseVote := node != nil && node.Session == nil && node.MayCountACK
 		if mayUseVote && NodeHost(next, member.NodeID) != member.Host {
 			return entry.Refusedf("config.voting",
-				"cannot remove %s from cluster %s or move it to another host. "+
+				"cannot remove node %s from cluster %s or change its host. "+
 					"The node is disconnected, but may still use the quorum device's vote. "+
-					"Reconnect it, or run `witnessctl fence off %s`. "+
+					"Reconnect the node, or power off its host with `witnessctl fence off %s`. "+
 					"If you have verified that the host is already off, run `witnessctl fence confirm-off %[3]s`",
 				member.Name, c.Name, member.Host)
 		}

@@ -160,7 +160,7 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 	summary := fmt.Sprintf("the quorum device is withdrawing its vote from all nodes of cluster %s. "+
 		"No partition currently qualifies for the vote", c.Name)
 	if len(quorum.Selected) > 0 {
-		summary = fmt.Sprintf("the quorum device is waiting to move its vote in cluster %s to %s",
+		summary = fmt.Sprintf("the quorum device of cluster %s cannot give its vote to %s yet",
 			c.Name, nodeNames(c.Spec, quorum.Selected))
 	}
 	rule, why := "vote.nack-first", ""
@@ -175,17 +175,16 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 					"membership", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is disconnected from the witnesses. It may still be using an earlier vote in a "+
-				"different partition. No partition gets the vote until %[1]s reconnects or is confirmed off",
+			why = fmt.Sprintf("%[1]s is disconnected from the witnesses. It may have joined another partition and "+
+				"still be using the vote there. No partition gets the vote until %[1]s reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"
 			why = fmt.Sprintf("%s is disconnected, but keeps the quorum device's vote until it is confirmed off. "+
-				"Quorate assumes that corosync's `wait_for_all` is on. With that setting and the algorithm `%s`, "+
-				"the vote never expires. "+
-				"To let the vote move now, power off the node's host with `witnessctl fence off %s`. "+
-				"To let the vote expire in future failures, set `wait_for_all: no` in Quorate. That is safe only if "+
-				"corosync.conf has `wait_for_all: 0`",
+				"The vote never expires, because the algorithm is `%s` and Quorate assumes that `wait_for_all` is on. "+
+				"To release the vote now, power off the node's host with `witnessctl fence off %s`. "+
+				"To let the vote expire in future failures, set `wait_for_all: no` in Quorate's configuration. "+
+				"Do that only if corosync.conf has `wait_for_all: 0`",
 				name, quorum.Algorithm, textutil.OrDefault(NodeHost(c.Spec, node.ID), name))
 		default:
 			why = fmt.Sprintf("%s may keep using the vote for up to %s after it disconnected from the witnesses "+
@@ -266,9 +265,9 @@ func evaluateNodeFencing(eval *cluster.Evaluator, node *QuorumNode) {
 	// The node has not lost the vote. It is fenced because it keeps an ACK that never expires.
 	if node.LostVoteEpoch == 0 {
 		rule = "vote.unfenced-node"
-		why = fmt.Sprintf("%[4]s, the host of node %[1]s in cluster %[2]s, is being fenced. Node %[1]s is "+
-			"disconnected from the witnesses, but may still have quorum. The vote that it last received from the "+
-			"quorum device does not expire. Once the host is off, the vote goes to %[3]s",
+		why = fmt.Sprintf("host %[4]s is being fenced. Its node %[1]s in cluster %[2]s is disconnected from the "+
+			"witnesses, but keeps the quorum device's vote. That vote never expires, so it can move to %[3]s only "+
+			"after the host is off",
 			name, c.Name, nodeNames(c.Spec, QuorumOf(c).Selected), hostName)
 	}
 	eval.AddFinding(rule, health.Yes, "", why)

@@ -24,7 +24,7 @@ func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, failure *cluster.
 			survivors++
 		case ackWithoutExpiry(c.Spec, quorum.Algorithm):
 			if _, possible := v.SurvivingFenceLevel(c, failure, hostName); !possible {
-				return fmt.Errorf("no fence device would be left to power off %[1]s. "+
+				return fmt.Errorf("no remaining fence device could power off %[1]s. "+
 					"The quorum device cannot vote for the surviving nodes until %[1]s is confirmed off", hostName)
 			}
 		}

@@ -151,9 +151,8 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("%[2]s may still be running. SBD resets a node only if the node loses quorum. "+
-			"The witnesses cannot be sure that %[2]s has lost quorum until the other partition (%[1]s) reports "+
-			"that it has quorum",
+		return 0, fmt.Errorf("SBD resets %[2]s only if that node loses quorum. "+
+			"It may still have quorum, because the other partition (%[1]s) has not reported having quorum",
 			c.Primary, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.

@@ -48,7 +48,8 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return unconfiguredHealth(c, unconfigured)
 	case !toleratesNodeLoss(c):
 		return health.New(c.Name, health.CauseNoVote, "",
-			"cluster %[2]s would lose quorum if one more node failed. The active partition consists of %[1]s",
+			"cluster %[2]s would lose quorum if one more node failed. Too few nodes are connected and have the "+
+				"quorum device's vote. Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 	case eligible < 2 && len(failing) > 0:
 		h := health.New(c.Name, health.CauseNoCandidate, "",
@@ -57,8 +58,9 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 				"Current state: the quorum device votes for %s",
 			c.Name, nodeNames(c.Spec, failing), c.Primary)
 		h.NextSteps = []api.Remedy{{
-			Text: "find out why the heuristics (the node's health checks) fail. They may reject a node that is in " +
-				"standby, in maintenance mode or banned in Pacemaker. To see their commands, run:",
+			Text: "find out why the heuristics (the node's health checks) fail. " +
+				"Check whether Pacemaker has banned the node, or put it in standby or maintenance mode. " +
+				"To list the heuristics, run:",
 			Host: NodeHost(c.Spec, failing[0]), Command: "grep exec_ /etc/corosync/corosync.conf",
 		}}
 		return h
@@ -69,13 +71,11 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 				"Current state: the quorum device votes for %[1]s",
 			c.Primary, c.Name)
 		h.NextSteps = []api.Remedy{
-			{Text: "to make failover automatic, choose one of three options. " +
-				"Option 1: in Quorate, set `fencing: proactive` and test the fence devices. " +
+			{Text: "to make failover automatic, set `fencing: proactive` in Quorate and test the fence devices. " +
 				"The witnesses then fence a failed node themselves"},
-			{Text: "option 2: set `algorithm: ffsplit` for the quorum device in corosync.conf"},
-			{Text: "option 3: set `wait_for_all: no` in Quorate. This is unsafe unless corosync.conf has both " +
-				"`algorithm: lms` and `wait_for_all: 0`. With this setting, a failed node loses the " +
-				"vote after a timeout"},
+			{Text: "alternatively, set `algorithm: ffsplit` for the quorum device in corosync.conf"},
+			{Text: "or set `wait_for_all: no` in Quorate, so that a failed node loses the vote after a timeout. " +
+				"This is safe only if corosync.conf has both `algorithm: lms` and `wait_for_all: 0`"},
 		}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
@@ -160,7 +160,8 @@ func CheckVoting(c *cluster.Cluster) error {
 	case len(disconnected) == len(c.Spec.Members):
 		return errors.New("no node is connected to the witnesses")
 	case len(disconnected) > 0:
-		return fmt.Errorf("%s %s not connected", strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
+		return fmt.Errorf("%s %s not connected to the witnesses",
+			strings.Join(disconnected, ", "), textutil.IsOrAre(len(disconnected)))
 	case c.Primary == "":
 		return fmt.Errorf("all nodes are connected, but the witnesses have not yet settled which nodes may keep "+
 			"running. For details, run `witnessctl cluster explain %s`", c.Name)
@@ -235,9 +236,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 			}
 		case isRunningOutsideCluster(builder.State, builder.Cluster, spec):
 			builder.AddIneligible(spec, "has left the cluster, but its host is still reachable")
-			builder.AddStep(fmt.Sprintf("if %s has rebooted, start Pacemaker there. If not, check whether Pacemaker "+
-				"shows the node as fenced although it kept running. In that case, its virtual IP or database may be "+
-				"active on two nodes. Stop its resources or power off its host:", spec.Name), "",
+			builder.AddStep(fmt.Sprintf("check whether node %s has rebooted. If it has, start Pacemaker there. "+
+				"If it kept running and Pacemaker shows it as fenced, its virtual IP or database may be active on "+
+				"two nodes. In that case, stop its resources or power off its host:", spec.Name), "",
 				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
 			builder.AddIneligible(spec, "is not connected")
@@ -246,9 +247,9 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		}
 	}
 	if disconnectedHost != "" {
-		builder.AddStep("if corosync-qdevice stops again, check every node for `two_node: 1`. "+
-			"That line disables the quorum device. "+
-			"Remove the line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To look for the line, run:",
+		builder.AddStep("if corosync-qdevice stops again, corosync.conf may contain `two_node: 1`, which disables "+
+			"the quorum device. Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. "+
+			"Check every node:",
 			disconnectedHost, "grep two_node /etc/corosync/corosync.conf")
 	}
 }

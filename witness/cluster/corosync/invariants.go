@@ -31,7 +31,7 @@ func (Kind) Violations(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 				out = append(out,
 					fmt.Sprintf(
 						"node %d of cluster %s is disconnected, and the expiry record of its vote is inconsistent. "+
-							"The node may still use the vote: %t",
+							"The record must exist exactly when MayCountACK is true, and MayCountACK is %t",
 						node.ID, c.Name, node.MayCountACK,
 					))
 			}

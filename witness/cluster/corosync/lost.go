@@ -56,8 +56,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, member *cluster.MemberSp
 	switch {
 	case failed:
 		return health.New(c.Name, health.CauseFencingUnconfirmed, "",
-			"failover of %s is blocked. Node %s could not be fenced and may still be running. Status of its watchdog "+
-				"(SBD): %s",
+			"failover of %s is blocked. Node %s could not be fenced and may still be running. "+
+				"The witnesses cannot rely on its watchdog (SBD) either. Reason: %s",
 			c.Name, member.Name, noSBD), true
 	case awaited:
 		return health.New(c.Name, health.CauseFencing, "",
@@ -89,8 +89,9 @@ func adviseOnLostNode(v cluster.View, builder *cluster.RemediationBuilder, membe
 	case unfenced && h.Status == health.Down:
 		builder.AddIneligible(member, "is not fenced")
 		builder.AddStep(
-			fmt.Sprintf("%s may still run its resources behind a network partition. Make sure that it is off, "+
-				"for example by asking someone at its site, and then confirm it:", member.Host),
+			fmt.Sprintf("host %s may still be running resources behind a network partition. "+
+				"Make sure that it is off, for example by asking someone at its site. "+
+				"Then confirm that it is off:", member.Host),
 			"", "witnessctl fence confirm-off "+member.Host+" --reason 'verified that it is off'",
 		)
 	case unfenced:

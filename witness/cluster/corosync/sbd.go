@@ -142,8 +142,8 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	c, node := NodeOn(tx.State, cmd.Host)
 	if node == nil {
 		tx.Err = entry.Errorf(entry.CodeNotFound,
-			"cannot record the SBD status. %q is not a corosync node that uses the quorum device. "+
-				"Check the host name, and that corosync-qdevice runs on that host", cmd.Host)
+			"host %q is not a corosync node that uses the quorum device. Check that the host name is correct and "+
+				"that corosync-qdevice runs there", cmd.Host)
 		return
 	}
 	c = copyCluster(tx, c.Name)
@@ -194,7 +194,7 @@ func checkSBDArmed(state *cluster.Registry, c *cluster.Cluster, id uint32, at en
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
 	case node == nil || node.SBD == nil:
 		return fmt.Errorf("fence_witness has not reported the state of SBD on %s. "+
-			"It is therefore unknown whether that node resets itself when it loses quorum", name)
+			"That node might keep running after it loses quorum", name)
 	case node.SBD.Problem != message.None:
 		return fmt.Errorf("self-fencing (SBD) does not work on %s. Reason: %s", name, node.SBD.Problem)
 	case node.SBD.ageAt(state, at) > SBDReportLifetime:

@@ -313,8 +313,8 @@ func clearACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 func applyExpiry(tx cluster.Tx, cmd QnetdExpire) {
 	if cmd.Term != tx.Entry.Term { // Another leader may have heard from the witnesses in the meantime.
 		tx.Err = entry.Errorf(entry.CodeConflict,
-			"a corosync-qdevice timeout was ignored, because the Raft leader has changed. No action is needed. The "+
-				"Raft term went from %d to %d",
+			"a corosync-qdevice timeout was ignored, because the Raft leader has changed (term %d to %d). "+
+				"No action is needed",
 			cmd.Term, tx.Entry.Term)
 		return
 	}

@@ -43,9 +43,9 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 		c.Name, textutil.JoinFirst(names, 5))
 	h.NextSteps = []api.Remedy{{
 		Text: fmt.Sprintf(
-			"add each node to the configuration of cluster %[2]s, as a host and as a member. "+
-				"A member looks like {name: NAME, host: HOST, node_id: %[1]d}. If a node is retired, "+
-				"remove it from corosync.conf instead. Then apply the file:",
+			"remove any retired node from corosync.conf. For each other missing node, add its host to the Quorate "+
+				"configuration, and add a member such as {name: NAME, host: HOST, node_id: %[1]d} to cluster %[2]s. "+
+				"Then apply the configuration:",
 			ids[0], c.Name,
 		),
 		Command: "witnessctl apply -f FILE",

@@ -213,7 +213,7 @@ func (f *Forecast) estimateLoss(t *trial, standbys []recovery.StandbyLag) string
 	}
 	f.addFinding("forecast.loss", "",
 		"replication is asynchronous, so the actual data loss could be larger than the estimate. "+
-			"The estimate is the lag of the most up-to-date replica, according to %s",
+			"The estimate is the lag of the most up-to-date replica. That lag is calculated from %s",
 		source)
 	if amount == "" {
 		f.lossText = "possibly the last writes"

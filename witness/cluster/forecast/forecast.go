@@ -166,7 +166,7 @@ func (f *Forecast) describeTrial(t *trial, standbys []recovery.StandbyLag) {
 		duration, basis := f.estimateTime(t)
 		prediction = takeover + " in " + duration + ". " + f.estimateLoss(t, standbys) + t.describeWait() + ". " + basis
 		if len(t.original.Members) > 2 && len(t.State.ColocationGroup(t.original)) > 1 && t.model.hasData(t) {
-			prediction += ". This cluster and the clusters colocated with it can only fail over to the same host. " +
+			prediction += ". This cluster and its colocated clusters must all fail over together to one host. " +
 				"That host must have the most up-to-date replica of each cluster"
 		}
 		if t.waitsForDeviceTest() {
@@ -203,8 +203,8 @@ func (t *trial) describeBlocker() string {
 	case c.Settings.Pause:
 		return "the cluster is in maintenance mode"
 	case t.verdict.DecisiveRule == ruleUnfencedNode:
-		return "the failed node would keep the quorum device's vote until an operator fences it. With the current " +
-			"setup, the witnesses would not do so automatically"
+		return "the failed node would keep the quorum device's vote until an operator fences it. " +
+			"With the current setup, the witnesses would not fence it automatically"
 	case c.Primary == "":
 		return "no member could be promoted" + t.describeIneligibleMembers()
 	case !c.LacksLivePrimary():
@@ -253,16 +253,15 @@ func (t *trial) describeWait() string {
 	}
 	switch {
 	case t.rule == "" && !t.original.Traits().SinglePrimary:
-		return "The failover would wait for the quorum device's connection to " + t.member + " to time out"
+		return "The quorum device would first wait for " + t.member + " to time out"
 	case t.rule == "":
 		return "The failover would wait for " + lease + " to expire, and no host would be fenced"
 	case t.evidence == host.EvidenceSyncReplication && t.fast:
 		return "The failover would not wait for fencing, because " + t.member +
 			" cannot commit without its synchronous standby"
 	case t.evidence == host.EvidenceSyncReplication:
-		return "Primary " + t.member + " cannot commit without its synchronous standby. " +
-			"This prevents split-brain, so the failover would not wait for fencing. Only " + lease +
-			" would have to expire first"
+		return "The failover would wait for " + lease + " to expire, but not for fencing. " +
+			"Split-brain is prevented because " + t.member + " cannot commit without its synchronous standby"
 	case t.evidence == host.EvidenceSelfFenced:
 		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
 	case t.evidence == host.EvidenceAssumed:

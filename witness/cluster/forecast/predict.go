@@ -144,8 +144,8 @@ func (p *Predictor) predictQuorumLoss(f *cluster.Failure) Effect {
 		return newEffect(OutcomeStops, CauseWitnessQuorum, "%s. As a result, %v", noQuorum, err)
 	}
 	if f.Host != "" {
-		return unknownEffect(CauseUnknownFencing, noQuorum+". The corosync cluster would keep its own quorum, "+
-			"but Pacemaker would have to fence "+f.Host+" without the witnesses, and that may not succeed")
+		return unknownEffect(CauseUnknownFencing, noQuorum+". The corosync cluster would keep its own quorum. "+
+			"Pacemaker would have to fence "+f.Host+" without the witnesses, which might fail")
 	}
 	if p.model.commitPause(p, f) > 0 {
 		return newEffect(OutcomeStops, CauseWitnessQuorum,

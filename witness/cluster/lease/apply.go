@@ -124,8 +124,7 @@ func (m *MemberUpdate) CheckSession(c *cluster.Cluster) *entry.Error {
 		return m.SessionEndedError()
 	case hasOtherSession, otherSessionHoldsLease:
 		return entry.Refusedf(api.RuleLeaseTaken,
-			"%s already has another session in cluster %s. "+
-				"An agent that connected earlier under this name is still active, "+
+			"member %s already has another session in cluster %s. An earlier agent for this member is still active, "+
 				"or has not released the lease yet. Make sure that only one agent runs as this member, and try again",
 			m.Member, c.Name)
 	}

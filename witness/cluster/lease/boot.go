@@ -13,8 +13,8 @@ var _ cluster.BootChecker = Kind{}
 // which outlives its session.
 func (Kind) CheckStartsReadOnly(c *cluster.Cluster, member string) error {
 	if !StateOf(c).Replica(member).Report.StartsReadOnly {
-		return fmt.Errorf("member %s of %s might start as a second primary if its host is powered on. "+
-			"Its agent has not reported that the service starts read-only", member, c.Name)
+		return fmt.Errorf("member %s of cluster %s might start as a second primary. "+
+			"Its agent has not confirmed that the service starts read-only", member, c.Name)
 	}
 	return nil
 }

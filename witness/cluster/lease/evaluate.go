@@ -82,8 +82,9 @@ func evaluateDeadLease(eval *cluster.Evaluator) {
 		eval.Require(false, health.Finding{
 			Rule:    "lease.self-fencing",
 			Verdict: health.No,
-			Text: c.Primary + " may still be accepting writes without the other Galera node. " +
-				"The witnesses do not power off the hosts of this cluster, so check that server yourself",
+			Text: c.Primary + " may still be accepting writes, separately from the other Galera node. " +
+				"The witnesses do not power off the hosts of this cluster. Check manually whether that server has " +
+				"stopped",
 		})
 		recordBlockingRule(eval)
 	case s.HasEvidence(c):
@@ -177,8 +178,8 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 		// An untested device might power off another machine, so its result proves nothing while
 		// the primary may still be serving.
 		wait(testedFinding.Rule,
-			"%s will not be fenced until the primary's lease TTL has run out. By then, the primary should have "+
-				"stopped itself. The witnesses wait because %s",
+			"%s will not be fenced until the primary's lease TTL has run out. "+
+				"The wait gives the primary time to stop itself. It is needed because %s",
 			pending.Host, testedFinding.Text)
 	case leading.Attempts > 0 && (leading != pending || now < pending.RetryAt):
 		// Another cluster on the host makes the attempts, or the next attempt is not due yet.
@@ -326,8 +327,9 @@ func ruleSharedHost(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 		if ok, f := ruleCandidate(s, other); !ok {
 			return false, health.Finding{
 				Rule: "lease.shared-host", Verdict: health.No,
-				Text: fmt.Sprintf("fencing %[1]s would cause an outage of another cluster. The host also runs the "+
-					"healthy primary of %[2]s, which could not fail over. Fix this problem first: %[3]s",
+				Text: fmt.Sprintf("host %[1]s cannot be fenced, because that would cause an outage of cluster %[2]s. "+
+					"The host also runs the healthy primary of %[2]s, and that cluster cannot fail over now. "+
+					"Fix this problem first: %[3]s",
 					c.PrimaryHost, other.Name, f.Text),
 			}
 		}
@@ -361,7 +363,7 @@ func (Kind) EvaluateSwitchover(eval *cluster.RequestEvaluator, c *cluster.Cluste
 	case !c.LacksLivePrimary() && (transition != nil || moving != ""):
 		refuse("switchover.idle",
 			"another failover or switchover of %s is in progress. "+
-				"Wait until it has finished, and follow it with `witnessctl cluster history %[1]s`",
+				"Wait until it has finished. To see its progress, run `witnessctl cluster history %[1]s`",
 			c.Name)
 	case to == "":
 		refuse("candidate.exists", "cannot switch over %[2]s, because no replica can take over from %[1]s. %[3]s",

@@ -39,9 +39,9 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		watchdog.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
 		watchdog.NextSteps = []api.Remedy{
 			{
-				Text: "to rely on a watchdog, check that each host has a hardware watchdog device. " +
-					"Only on hosts that have one, set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml, " +
-					"then restart the agents one at a time",
+				Text: "to rely on a watchdog, first check which hosts have a hardware watchdog device. On those " +
+					"hosts only, set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml. Then restart the agents " +
+					"one at a time",
 			},
 		}
 	}
@@ -50,9 +50,8 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	switch {
 	case c.Spec.SelfFencing == string(api.SelfFencingSoftware) && state.SelfFencing != "":
 		assumed.Available = true
-		assumed.Reason = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after "+
-			"its lease expires. "+
-			"The witnesses cannot verify this assumption",
+		assumed.Reason = fmt.Sprintf("%s is assumed to stop itself within %d s after its lease expires (software "+
+			"self-fencing). The witnesses cannot verify this assumption",
 			c.Primary, state.SelfFencingTimeout)
 	case c.Spec.OnUnconfirmedFencing == cluster.UnconfirmedLeaseExpiry:
 		assumed.Available = true

@@ -217,10 +217,10 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. Failsafe mode keeps it running "+
-			"as long as it can reach its replicas. Those replicas were removed from Quorate's configuration or "+
-			"reinstalled, but the old instances may still be running. The witnesses cannot tell whether %[1]s still "+
-			"reaches them. A failover must wait until %[1]s reports that it has stopped, or its host is confirmed off",
+		return fmt.Errorf("%[1]s may keep accepting writes after its lease expires. "+
+			"Its replicas were reinstalled or removed from Quorate's configuration, but the old instances may still "+
+			"be running. In failsafe mode, %[1]s stays primary as long as it can reach them. "+
+			"A failover must wait until %[1]s reports that it has stopped, or its host is confirmed off",
 			c.Primary)
 	case c.LacksLivePrimary() && !hasReportingStandby(c):
 		return fmt.Errorf("%s may be running in failsafe mode. In that mode, a primary keeps accepting writes while "+
@@ -244,13 +244,13 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Reason += fmt.Sprintf(". However, in failsafe mode the primary keeps running as long as all its replicas "+
-			"answer it. The failover therefore waits until %s reports that it has stopped answering the primary. "+
-			"The agent sends that report automatically",
+		e.Reason += fmt.Sprintf(". However, in failsafe mode the primary keeps running while it can reach all its "+
+			"replicas. The failover therefore waits until %s reports that it has stopped answering the primary. "+
+			"This happens automatically",
 			strings.Join(StateOf(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseSelfFencingDeadline(s, c):
-		e.Reason += ". However, in failsafe mode the primary may keep running for a limited time after its last " +
-			"contact with its replicas. The failover also waits until that time has passed"
+		e.Reason += ". However, failsafe mode may keep the primary running longer, because it recently reached its " +
+			"replicas. The failover also waits for failsafe mode to time out"
 	}
 }
 

@@ -106,7 +106,7 @@ func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
 	})
 	env.expectAcquire("job/c", withFailsafe(ready, lease.FailsafeReport{}), "has lost its lease")
 	env.stopsPromising("job/c", 0)
-	env.expectPrimaryAfter(time.Hour, "a", "Those replicas were removed")
+	env.expectPrimaryAfter(time.Hour, "a", "Its replicas were reinstalled or removed")
 }
 
 func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
@@ -119,7 +119,7 @@ func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
 	env.MustApply(m)
 	m.Report.Failsafe.Stopped = env.failsafeGeneration()
 	env.MustApply(m)
-	env.expectPrimaryAfter(time.Hour, "a", "Those replicas were removed")
+	env.expectPrimaryAfter(time.Hour, "a", "Its replicas were reinstalled or removed")
 }
 
 func TestAnEarlierStopDoesNotCountAfterAReinstatement(t *testing.T) {

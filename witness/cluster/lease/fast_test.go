@@ -182,7 +182,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		env.testDevice("a")
 		env.expectRenewal("two/b", lease.MemberReport{}, api.LeaseActionFollow)
 		env.reportHostDown("a")
-		env.expectNoPowerOff("one", "must fail over to the same host. The member of")
+		env.expectNoPowerOff("one", "would also have to fail over to host")
 	})
 }
 

@@ -68,7 +68,8 @@ func checkPromotionAt(s *cluster.Registry, c *cluster.Cluster, member string, no
 
 	if report := &StateOf(c).Replica(member).Report; report.Component.State != "" && !IsMultiPrimary(c) {
 		return entry.Refusedf("lease.ready", "its agent uses a multi-primary driver (Galera), "+
-			"but not every member reports such a driver. Check that all agents of the cluster use the same driver")
+			"but some other members have not reported using one. Check that all agents of the cluster use the same "+
+			"driver")
 	}
 
 	// The member must be on the right host.
@@ -428,7 +429,7 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 	if candidate.Report.After != c.Epoch {
 		return fmt.Errorf("it has not reported a fresh replication position since the old primary lost its role. "+
 			"Wait for the agent to report it. If you use your own lease API client, read the position again and send "+
-			"it with the current epoch, `after: %d`",
+			"it with `after: %d` (the current epoch)",
 			c.Epoch)
 	}
 
@@ -515,11 +516,9 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 	// first promotion, the rule applies only if data is at stake and its loss was not accepted.
 	mustBeConnected := isRestored(c) || (hasData && !lossAccepted)
 	if mustBeConnected && !isConnected {
-		return fmt.Errorf("%s has not reported to the witnesses, and may be running or have newer data. "+
-			"This is normal until the agents on all hosts have started. "+
-			"Start the agent of %[1]s. Only if that is impossible, power its host off with "+
-			"`witnessctl fence off %[2]s`. "+
-			"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`",
+		return fmt.Errorf("another member may be running or have newer data. Member %s has not reported to the "+
+			"witnesses. Start the agent of %[1]s. If you cannot start it, power its host off with `witnessctl fence "+
+			"off %[2]s`. If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`",
 			otherSpec.Name, otherSpec.Host)
 	}
 
@@ -608,8 +607,8 @@ func checkColocation(s *cluster.Registry, c *cluster.Cluster, member string) err
 			continue
 		}
 		if err := checkAllMembersReported(s, grouped, grouped.Spec.MemberOn(host).Name); err != nil {
-			return fmt.Errorf("the colocated cluster %s must have its primary on the same host, %s. "+
-				"The member of %[1]s on that host is not eligible: %[3]w",
+			return fmt.Errorf("the colocated cluster %s would also need its primary on host %s. "+
+				"Its member there is not eligible, because %w",
 				grouped.Name, host, err)
 		}
 	}
@@ -635,8 +634,8 @@ func checkEligibleForGroup(s *cluster.Registry, c *cluster.Cluster, host string)
 			return err
 		}
 		return errors.New(
-			"the colocated cluster " + grouped.Name + " must fail over to the same host. " +
-				"The member of " + grouped.Name + " on " + host + " is not eligible: " + err.Error(),
+			"the colocated cluster " + grouped.Name + " would also have to fail over to host " + host +
+				". Its member there is not eligible: " + err.Error(),
 		)
 	}
 	return nil

@@ -70,8 +70,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return newHealth(health.CauseNoCandidate, "%s", CheckSurvivesPeer(c, c.Primary))
 	case !c.ProtectsLeaderKey():
 		return newHealth(health.CauseUnfenced,
-			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
-			c.Primary, c.Name)
+			"%s is primary. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
+			c.Primary)
 	case !k.UsesFenceDevices(c.Spec) && !s.HasEvidence(c) && !s.IgnoresWatchdog(c, c.PrimaryHost):
 		return newHealth(health.CauseNoDevice,
 			"automatic failover is unavailable. The cluster uses no fence devices, "+
@@ -176,7 +176,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		addConfirmLostStep(builder, name)
 	} else if isUnconfirmed {
 		builder.AddStep(fmt.Sprintf("if %s is running, restart its agent. "+
-			"The agent then stops the service and reports the stop, so that the failover can continue:", name),
+			"The agent stops the service and tells the witnesses, so the failover can continue:", name),
 			name, restartAgent)
 		builder.NextSteps = append(builder.NextSteps, host.WrongDeviceSteps(name, s.WrongDevices(name)...)...)
 		if c.Spec.AcceptsEvidence(host.EvidenceOperator) {
@@ -230,8 +230,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	if stuck && len(lacking) > 0 {
 		sortByData(c, lacking)
 		addBootstrapStep(builder, lacking[0])
-		advice := fmt.Sprintf("%s has the newest data among the available members, but may still be missing writes. "+
-			"Replication positions: %s. Promote %[1]s only if you cannot recover a member with newer data:",
+		advice := fmt.Sprintf("promoting %s may lose writes, although it has the newest data among the available "+
+			"members (%s). Promote it only if you cannot recover a member with newer data:",
 			lacking[0], describePositions(c, lacking))
 		builder.AddStep(advice, "",
 			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'",

@@ -228,8 +228,8 @@ func checkServiceReachable(c *cluster.Cluster, member string) error {
 	if !slices.Contains(StateOf(c).Replica(c.Primary).Report.Unreachable, member) {
 		return nil
 	}
-	return fmt.Errorf("primary %s cannot connect to the address and port of %s. Clients may have the same problem. "+
-		"Check the firewall of %s", c.Primary, member, c.Spec.Member(member).Host)
+	return fmt.Errorf("primary %s cannot connect to the service on replica %s. Clients may have the same problem. "+
+		"Check the firewall of host %s", c.Primary, member, c.Spec.Member(member).Host)
 }
 
 // ApplyLag returns how long the changes that a member has received have been waiting to be applied.

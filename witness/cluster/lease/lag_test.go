@@ -250,7 +250,7 @@ func TestAnUnreachableReplicaIsOnlyPromotedInAFailover(t *testing.T) {
 	primary := primaryReport(10, "", 2)
 	primary.Unreachable = []string{"b"}
 	env.expectRenewal("db/a", primary, api.LeaseActionServe)
-	env.expectPrimary("db", "a", "Check the firewall of b")
+	env.expectPrimary("db", "a", "Check the firewall of host b")
 	if r := env.submitRequest(cluster.Request{
 		Kind:    cluster.RequestSwitchover,
 		Cluster: "db",

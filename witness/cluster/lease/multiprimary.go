@@ -59,8 +59,8 @@ func checkInPrimaryComponent(c *cluster.Cluster, member string) error {
 		if err := checkBootstrap(c, replica); err != nil {
 			return err
 		}
-		return errors.New("its agent has not bootstrapped the Galera cluster yet. " +
-			"The agent must start this member before the other one, because this member has the newest data")
+		return errors.New("its agent has not bootstrapped the Galera cluster yet. This member has the newest data, " +
+			"so its agent is expected to do that automatically")
 	case !state.IsPrimary():
 		return errors.New("it is not in Galera's primary component")
 	case state == api.ComponentAlone && peer.liveComponent().State == api.ComponentAlone:

@@ -195,9 +195,9 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 	if m.holdsLease(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
-	return entry.Refusedf(api.RuleLeaseDeferred, "the agent of %s cannot rejoin cluster %s yet. "+
-		"Its host appears to have rebooted, and the agent's previous registration must time out first. "+
-		"Try again shortly",
+	return entry.Refusedf(api.RuleLeaseDeferred, "the agent of %s cannot rejoin cluster %s yet. Its host appears to "+
+		"have rebooted, so the witnesses wait for the lease from before the reboot to time out. The agent retries "+
+		"automatically",
 		m.Member, m.Lease)
 }
 

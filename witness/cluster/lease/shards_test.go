@@ -29,7 +29,7 @@ func TestOnePowerOffReleasesAllShards(t *testing.T) {
 	env := newShards(t)
 	env.expectRenewal("one/b", lease.MemberReport{}, api.LeaseActionFollow)
 	env.expireAndFence("two/a")
-	env.expectPrimary("two", "a", "fencing a would cause an outage of another cluster. "+
+	env.expectPrimary("two", "a", "host a cannot be fenced, because that would cause an outage of cluster one. "+
 		"The host also runs the healthy primary of one")
 	env.expectRenewal("one/b", ready, api.LeaseActionFollow)
 	env.runDecisions(cluster.OutcomeConfirmed)
@@ -114,8 +114,8 @@ func TestAGroupStaysTogether(t *testing.T) {
 	env.expectAcquire("one/b", ready, "the primary of cluster two is on a. All primaries of the colocation group")
 	env.expectRenewal("two/a", serving, api.LeaseActionRelease)
 	env.MustApply(env.newRelease("two/a", ready))
-	env.expectAcquire("two/a", ready, "the colocated cluster one must fail over to the same host. "+
-		"The member of one on a is not eligible: it has crashed")
+	env.expectAcquire("two/a", ready, "the colocated cluster one would also have to fail over to host a. "+
+		"Its member there is not eligible: it has crashed")
 	env.expectAcquire("two/b", ready, "holds")
 	env.expectAcquire("one/a", ready, "the primary of cluster two is on b. All primaries of the colocation group")
 	env.expectAcquire("one/b", ready, "holds")

@@ -59,11 +59,11 @@ func TestStorageFencedPrimaryKeepsCalling(t *testing.T) {
 
 func TestInvalidStorageConfigurations(t *testing.T) {
 	for want, edit := range map[string]func(*witness.Config){
-		"might fail to stop":         func(c *witness.Config) { c.Clusters = append(c.Clusters, leaseSpec("x", "ab")) },
+		"could still write":          func(c *witness.Config) { c.Clusters = append(c.Clusters, leaseSpec("x", "ab")) },
 		"a fencing level of its own": func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 2 },
-		"after the other devices":    func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 3 },
-		"would block 10.9.0.1":       func(c *witness.Config) { c.Hosts[1].Fence[1].Device = "ceph-a" },
-		"would block 10.0.0.3":       func(c *witness.Config) { c.Devices[2].Settings["addresses"] = "10.0.0.3" },
+		"must come last for host":    func(c *witness.Config) { c.Hosts[0].Fence[0].Level = 3 },
+		"lists address 10.9.0.1":     func(c *witness.Config) { c.Hosts[1].Fence[1].Device = "ceph-a" },
+		"lists address 10.0.0.3":     func(c *witness.Config) { c.Devices[2].Settings["addresses"] = "10.0.0.3" },
 		"fence unblock a":            func(c *witness.Config) { c.Devices[1].Settings["addresses"] = "10.9.0.9" },
 	} {
 		cfg := newCephConfig(leaseSpec("db", "ab", onCeph))

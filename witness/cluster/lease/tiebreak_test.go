@@ -49,7 +49,7 @@ func TestVoteIsExclusiveAndNeverExpires(t *testing.T) {
 	env.expireAndFence("db/a")
 	env.advanceTime(time.Hour)
 	env.expectVote("b", component(api.ComponentWaiting, 10, "b1", ""), "a")
-	env.expectPrimary("db", "a", "may still be accepting writes without the other Galera node")
+	env.expectPrimary("db", "a", "may still be accepting writes, separately from the other Galera node")
 }
 
 func TestLeaseFollowsVoteWithoutFencing(t *testing.T) {

@@ -262,8 +262,8 @@ func proposeFastFailover(eval *cluster.Evaluator, options fastFailoverOptions, s
 		})
 	case options.synchronous:
 		eval.Conclude("fast.agree",
-			"the primary's lease on %s is being revoked early, so that a synchronous standby can take over. A "+
-				"majority of the witnesses cannot reach the host, and %s",
+			"%s appears to be down. A majority of the witnesses cannot reach the host, and %s. The primary's lease "+
+				"is being revoked early, so that a synchronous standby can take over",
 			hostName, secondSignal)
 		eval.Propose("fast.agree", eval.Verdict.Summary, cluster.PlannedAction{
 			Kind:   cluster.ActionRevoke,
@@ -442,8 +442,8 @@ func waitsForReconnect(eval *cluster.Evaluator) bool {
 	eval.AddFinding(cluster.RuleSettle, health.Wait, fmt.Sprintf("time=%s", cluster.SettleTime(c.Settings)),
 		"fencing is delayed, so that the primary has a last chance to reconnect to the witnesses")
 	eval.Conclude(cluster.RuleSettle,
-		"the failover of %s is no longer blocked, but waits briefly in case the primary is healthy. "+
-			"Primary %s has %s to reconnect to the witnesses. Otherwise its host %s will be fenced",
+		"the failover of %s waits briefly, because the primary may be healthy. Primary %s has %s to reconnect to the "+
+			"witnesses. If it does not, its host %s will be fenced",
 		c.Name,
 		c.Primary, cluster.SettleTime(c.Settings), pending.Host)
 	recordBlockingRule(eval, cluster.RuleSettle)

@@ -45,9 +45,9 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.EvidenceSt
 		status.Reason = "the cluster is in maintenance mode, so Patroni does not stop the primary when its lease " +
 			"expires"
 	case StateOf(c).DemotionChange != nil:
-		status.Reason = fmt.Sprintf("%s may keep running after its lease expires. "+
-			"It may not know the cluster's current settings and members yet. "+
-			"The witnesses can be sure only after further lease renewals",
+		status.Reason = fmt.Sprintf("%s may keep running after its lease expires. A recent change to the cluster's "+
+			"settings or members affects whether it stops, and it may not have seen that change yet. Wait for its "+
+			"next lease renewals to confirm the change",
 			c.Primary)
 	case StateOf(c).Failsafe && len(readKeys(s, c, "failsafe").Failsafe) < 2:
 		status.Reason = c.Primary + " may keep running in failsafe mode after its lease expires. " +

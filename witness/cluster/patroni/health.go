@@ -164,8 +164,8 @@ func assessNextFailure(view cluster.View, c *cluster.Cluster) health.Health {
 			c.Primary, describeIneligibleMembers(view, c))
 	case !c.ProtectsLeaderKey():
 		return health.New(c.Name, health.CauseUnfenced, "",
-			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
-			c.Primary, c.Name)
+			"%s is primary. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
+			c.Primary)
 	}
 	return view.NextFailureHealth(c)
 }

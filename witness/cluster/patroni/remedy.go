@@ -53,15 +53,15 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 			"host off:", hostName), "",
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
-		builder.AddStep("find and stop whatever is overloading the witnesses. "+
-			"They are rejecting requests from "+hostName+", so they cannot tell whether the primary is really down. "+
-			"The failover is blocked until shortly after the overload ends. To fail over sooner, power off the "+
-			"primary's host, but only if you are sure that "+c.Primary+" serves no clients:",
+		builder.AddStep("the witnesses are rejecting requests "+
+			"from "+hostName+", so they cannot tell whether the primary is really down. Find and stop whatever is "+
+			"overloading them. The failover is blocked until shortly after the overload ends. To fail over sooner, "+
+			"power off the primary's host, but only if you are sure that "+c.Primary+" serves no clients:",
 			"",
 			"witnessctl fence off "+hostName+" --reason 'it serves no clients'")
 	case rulePromotable:
-		builder.AddStep(fmt.Sprintf("find out why no replica can acquire the leader key, and fix that. "+
-			"Or restart Patroni on the old primary %s, so that it can become primary again:", c.Primary), hostName,
+		builder.AddStep(fmt.Sprintf("fix the problem that keeps the replicas from acquiring the leader key. Or "+
+			"restart Patroni on the old primary %s, so that it can become primary again:", c.Primary), hostName,
 			restartPatroni)
 	case "candidate.connected":
 		builder.AddStep("fix the network between the witnesses and the hosts. "+
@@ -190,7 +190,7 @@ func addEligibilitySteps(
 			spec.Host,
 			patronictlCommand(builder.Cluster, "reinit", spec.Name))
 	default:
-		builder.AddStep("check whether the replica is catching up:",
+		builder.AddStep("check whether replica "+spec.Name+" is catching up:",
 			spec.Host, patronictlCommand(builder.Cluster, "list"))
 	}
 }

@@ -27,10 +27,9 @@ func (Kind) CheckMemberRemovals(s *cluster.Registry, c *cluster.Cluster, next *c
 		})
 		if mayRunAsPrimary(s, c, member) && !stillBlocksPromotion {
 			return entry.Refusedf("config.primary",
-				"cannot remove %s from cluster %s or move it to another host. "+
-					"It could be the primary, because %s. "+
-					"Connect its Patroni to the witnesses, or run `witnessctl fence off %s`. "+
-					"If you have verified that the host is already off, run `witnessctl fence confirm-off %[4]s`",
+				"cannot remove %s from cluster %s or move it to another host. The witnesses cannot rule out that it "+
+					"is the primary, because %s. Connect its Patroni to the witnesses, or run `witnessctl fence off "+
+					"%s`. If you have verified that the host is already off, run `witnessctl fence confirm-off %[4]s`",
 				member.Name, c.Name, cause, member.Host)
 		}
 	}

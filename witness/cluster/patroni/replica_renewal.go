@@ -64,8 +64,8 @@ func waitsForReplicaRenewal(eval *cluster.Evaluator) bool {
 	}
 	eval.Require(false, health.Finding{
 		Rule: ruleReplicaRenewal, Verdict: health.Wait,
-		Text: "the failover of " + c.Name + " is waiting for a replica to renew its lease. " +
-			"If no member can reach the witnesses, primary " + c.Primary + " may be healthy",
+		Text: "the failover of " + c.Name + " is waiting for a replica to renew its lease. The replicas are late " +
+			"with their renewals too, so primary " + c.Primary + " may be healthy but cut off from the witnesses",
 	})
 	return true
 }

@@ -100,11 +100,11 @@ func checkCandidateConnected(view cluster.View, c *cluster.Cluster, leaseDead bo
 	switch {
 	case ok:
 	case len(overdue) > 0:
-		text = fmt.Sprintf("neither the primary nor %s has renewed its lease in time. The members may be unable "+
-			"to use the etcd port of the witnesses, and the primary may be healthy", strings.Join(overdue, " nor "))
+		text = fmt.Sprintf("neither the primary nor %s has renewed its lease in time. The primary may be healthy, "+
+			"but unable to reach the witnesses' etcd port", strings.Join(overdue, " nor "))
 	default:
-		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. "+
-			"The fault may therefore be in the witnesses' network, and the primary may be healthy",
+		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s. The fault may therefore be in the "+
+			"witnesses' network, and the primary may be healthy",
 			c.Name)
 	}
 	return ok, health.Finding{

@@ -72,15 +72,14 @@ func syncEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Eviden
 	case keys.Sync.Leader != c.Primary || len(keys.Sync.Standbys) == 0:
 		status.Reason = c.Primary + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		status.Reason = "the witnesses cannot tell whether commits wait for a standby. " +
-			"The `quorum` value in Patroni's /sync key must be at least 0 and less than the number of standbys"
+		status.Reason = "the witnesses cannot tell whether commits wait for a standby. Patroni's /sync key has an " +
+			"invalid `quorum` value. The value must be at least 0 and less than the number of standbys"
 	case isSyncKeyStale(registry, c):
 		status.Reason = c.Primary + " has not updated Patroni's /sync key since a restart or a settings change. " +
 			"The list of synchronous standbys in that key may be outdated"
 	case StateOf(c).CommitChange != nil:
 		status.Reason = "commits might still complete without a standby. synchronous_commit has changed, but " +
-			c.Primary + " may not have applied the change yet. " +
-			"The witnesses can be sure only after further lease renewals"
+			c.Primary + " may not have applied the change yet. Wait for its next lease renewals to confirm the change"
 	case !canPromoteAny(registry, c, keys.Sync.Standbys):
 		status.Reason = "none of the synchronous standbys is eligible for promotion at the moment"
 	default:

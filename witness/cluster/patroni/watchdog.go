@@ -106,19 +106,19 @@ func watchdogEvidence(registry *cluster.Registry, c *cluster.Cluster) cluster.Ev
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
 		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed. Reason: %v", c.Primary, err)
 		status.Lost = c.ExpectsEvidence(host.EvidenceSelfFenced)
-		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, edit patroni.yml, but only on hosts that have " +
-			"a watchdog device. Set `watchdog: &watchdog {mode: required}`, add `" +
-			eligibility.WatchdogTag + ": *watchdog` under `tags`, then restart Patroni. " +
-			"The tag shows the watchdog settings to the witnesses"}}
+		status.NextSteps = []api.Remedy{{Text: "to rely on a watchdog, configure it in patroni.yml. Do this only on " +
+			"hosts that have a watchdog device. Set `watchdog: &watchdog {mode: required}`. Add `" +
+			eligibility.WatchdogTag + ": *watchdog` under `tags` so that the witnesses can see the setting. Then " +
+			"restart Patroni"}}
 		return status
 	}
 	switch {
 	case c.Settings.Pause:
 		status.Reason = "the cluster is paused, and Patroni disarms its watchdog during a pause"
 	case StateOf(c).Watchdog == nil || !StateOf(c).Watchdog.Confirmed:
-		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. "+
-			"The member's role or watchdog settings have changed, and Patroni may not have applied the change yet. "+
-			"The witnesses can be sure only after further lease renewals",
+		status.Reason = fmt.Sprintf("the watchdog of %s may not be armed yet. The member's role or watchdog settings "+
+			"have changed, and Patroni may not have applied the change yet. Wait for the next lease renewals to "+
+			"confirm the change",
 			c.Primary)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case StateOf(c).Failsafe && len(keys.Failsafe) < 2:

@@ -138,8 +138,8 @@ func (e *evaluator) evaluateSlot(slot api.ReportedSlot) api.LogicalSlot {
 	case e.isPatroni:
 		out.Reason = slot.Name + " is not copied to the replicas. " +
 			"It is neither a permanent slot in Patroni's configuration nor a PostgreSQL failover slot"
-		out.Remedy = fmt.Sprintf("Run `patronictl edit-config`, and keep `postgresql.use_slots` on. "+
-			"Add `%s: {type: logical, database: %s, plugin: %s}` under `slots`", slot.Name, slot.Database, slot.Plugin)
+		out.Remedy = fmt.Sprintf("Run `patronictl edit-config`, and add `%s: {type: logical, database: %s, plugin: "+
+			"%s}` under `slots`. Keep `postgresql.use_slots` on", slot.Name, slot.Database, slot.Plugin)
 	default:
 		out.Reason = slot.Name + " is not copied to the replicas, because it is not a failover slot"
 		out.Remedy = "Use PostgreSQL 17 or later, and turn on sync_replication_slots. " +
@@ -163,7 +163,7 @@ func (e *evaluator) evaluateCopies(slot api.ReportedSlot, out *api.LogicalSlot) 
 			continue
 		}
 		if err := checkCopy(slot.Name, report.Slots); err != nil {
-			out.Reason = fmt.Sprintf("on %s, %s", member, err)
+			out.Reason = fmt.Sprintf("on replica %s, slot %s", member, err)
 			out.Remedy = "If the slot was created recently, wait for it to synchronize. " +
 				"Otherwise, check the logs of PostgreSQL and its cluster manager on " + member
 			if errors.Is(err, errLeftOver) {
@@ -207,9 +207,8 @@ func checkPermanentCopy(name string, onReplica []api.ReportedSlot) error {
 }
 
 // errLeftOver follows the name of a slot that PostgreSQL never replaces with a synchronized copy.
-var errLeftOver = errors.New("is left over from when this replica was the primary. " +
-	"If the replica were promoted, this outdated slot would resend changes that its consumer already has. " +
-	"PostgreSQL cannot copy the current slot from the primary until the outdated slot is dropped")
+var errLeftOver = errors.New("is an outdated slot from this replica's time as primary. It stops PostgreSQL from " +
+	"copying the current slot. After a promotion, it would resend changes that the consumer already has")
 
 // CheckSyncedCopy returns an error unless a replica's slots include a copy of the named failover
 // slot from which logical replication could continue after a promotion. Failover slots exist in
@@ -224,8 +223,8 @@ func CheckSyncedCopy(name string, onReplica []api.ReportedSlot) error {
 	case onReplica[i].Invalidated != "":
 		return errors.New(name + " is invalidated: " + onReplica[i].Invalidated)
 	case onReplica[i].Temporary:
-		return errors.New(name + " is still temporary and would be lost in a promotion. " +
-			"It becomes permanent after the slot's consumer has read more changes from the primary")
+		return errors.New(name + " is still temporary, so a promotion would drop it. This copy becomes permanent " +
+			"after the consumer reads more changes from the primary")
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func TestSlotSurvivesOnlyWithAUsableCopyOnEveryCandidate(t *testing.T) {
 		want, reason string
 	}{
 		{permanent, plain, replica(plain), false, "yes", "pg2, pg3"},
-		{permanent, plain, replica(), false, "no", "on pg3, cdc is missing"},
+		{permanent, plain, replica(), false, "no", "on replica pg3, slot cdc is missing"},
 		{permanent, plain, replica(), true, "yes", "pg2"},
 		{permanent, plain, nil, false, "unknown", "pg3"},
 		{permanent, plain, replica(invalid), false, "no", "wal_removed"},
@@ -39,7 +39,7 @@ func TestSlotSurvivesOnlyWithAUsableCopyOnEveryCandidate(t *testing.T) {
 		{`{"slots": {"cdc": {"database": "x", "plugin": "pgoutput"}}}`, plain, replica(plain), false, "no", "neither"},
 		{`{"postgresql": {"use_slots": false}, ` + permanent[1:], plain, replica(plain), false, "no", "neither"},
 		{`{}`, failover, replica(synced), false, "yes", "pg2, pg3"},
-		{`{}`, failover, replica(failover), false, "no", "left over"},
+		{`{}`, failover, replica(failover), false, "no", "outdated slot"},
 		{`{}`, failover, replica(api.ReportedSlot{Name: "cdc", Synced: true, Temporary: true}), false, "no", "temporary"},
 	} {
 		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
@@ -56,7 +56,7 @@ func TestSlotSurvivesOnlyWithAUsableCopyOnEveryCandidate(t *testing.T) {
 			must.Equal(t, got.Slots[0].Survives, tc.want, got)
 			must.Contain(t, got.Slots[0].Reason, tc.reason)
 			advisesDrop := strings.HasPrefix(got.Slots[0].Remedy, "Call pg_drop_replication_slot")
-			must.Equal(t, advisesDrop, tc.reason == "left over", got)
+			must.Equal(t, advisesDrop, tc.reason == "outdated slot", got)
 		})
 	}
 }

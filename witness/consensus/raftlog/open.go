@@ -134,11 +134,11 @@ func explainOpenError(path string, err error) error {
 		return explainWriteError(filepath.Dir(path), err)
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("cannot access the Raft log in %s. "+
-			"Make the user that runs witnessd the owner of all files in that directory. Cause: %w", path, err)
+		return fmt.Errorf("cannot access the Raft log in %s. All files in that directory must belong to the user "+
+			"that runs witnessd. Cause: %w", path, err)
 	}
 	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) || errors.Is(err, syscall.ENOMEM) {
-		return fmt.Errorf("cannot open the Raft log in %s. "+
+		return fmt.Errorf("cannot open the Raft log in %s. The witness has run out of file descriptors or memory. "+
 			"Raise the limit on open files or free some memory, and start the witness again. Cause: %w", path, err)
 	}
 	return fmt.Errorf("the Raft log in %s is damaged. "+

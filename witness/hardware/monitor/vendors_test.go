@@ -278,7 +278,7 @@ func TestUnsuitableSystemIsNotRead(t *testing.T) {
 	t.Parallel()
 	bmc := redfishtree.Start(t, redfishtree.Dell(), nil)
 	_, err := readBMC(t, bmc, "auth", "session")
-	must.Contain(t, fmt.Sprint(err), "login sessions, which fencing needs")
+	must.Contain(t, fmt.Sprint(err), "login sessions are reserved for fencing")
 	must.Equal(t, len(bmc.Requests()), 0)
 
 	_, err = readBMC(t, bmc, "serial", "SN-2")

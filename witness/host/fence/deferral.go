@@ -31,11 +31,12 @@ func (f *Fencer) deferralFor(ctx context.Context, action *cluster.Action, before
 	d.check = sync.OnceValue(func() error {
 		switch {
 		case action.DeferIf == cluster.DeferIfDeviceAnswers:
-			d.reason = "the power-off was postponed to give host " + action.Host + " time to rejoin. " +
-				"Its fence device has just become reachable again, so the host may be booting after a power outage"
+			d.reason = "host " + action.Host + " may be booting after a power outage. " +
+				"Its fence device has just become reachable again. " +
+				"Quorate postponed the power-off to give the host time to rejoin"
 		case f.Liveness != nil && f.Liveness.SignOfLifeSince(ctx, action.Host, time.Now(), longLivenessWindow) != "":
-			d.reason = "the power-off was postponed. Host " + action.Host +
-				" is reachable, so Quorate is waiting for the primary to step down or reclaim its lease"
+			d.reason = "host " + action.Host + " is reachable, so Quorate postponed the power-off. " +
+				"Quorate is waiting for the primary to step down or reclaim its lease"
 		case beforeCommand != nil:
 			return beforeCommand()
 		default:

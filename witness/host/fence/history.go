@@ -126,10 +126,9 @@ func unfinishedStopReports(s *witness.State, spec *host.Host, devices []fencing.
 func unfinishedStopAdvice(name string, devices []fencing.DeviceEvidence) string {
 	for i := range devices {
 		if places := devices[i].UnfinishedStop; places != "" {
-			return fmt.Sprintf(" A stop command from this or an earlier attempt may not have finished on %s. "+
-				"The VM's process may still be writing data, even if the hypervisor lists the VM as off. "+
-				"Check on the hypervisor that the VM's process has exited, and then run `witnessctl fence "+
-				"confirm-off %s`.", places, name)
+			return fmt.Sprintf(" The VM may still be writing data, even if the hypervisor lists it as off. A command "+
+				"to stop the VM may not have finished on %s. Check on the hypervisor that the VM's process has "+
+				"exited, and then run `witnessctl fence confirm-off %s`.", places, name)
 		}
 	}
 	return ""

@@ -45,7 +45,7 @@ func checkReportedHostName(cfg *witness.Config, device string, state *fencing.De
 	if other == "" {
 		return nil
 	}
-	return fmt.Errorf("the device controls a machine called %q, "+misnamedMarker+
+	return fmt.Errorf("the device seems to control the wrong machine. It reports the name %q, "+misnamedMarker+
 		" (%s). Correct the device's address or the host's `fence` list. "+
 		"If it is the right machine with an outdated name, set `hostname: %s` for the device in Quorate",
 		state.Readiness.HostName, other, state.Readiness.HostName)
@@ -59,7 +59,7 @@ func checkNotOtherHypervisor(cfg *witness.Config, device *host.Device, reported 
 	if !slices.ContainsFunc(cfg.Devices, isReported) {
 		return nil
 	}
-	return fmt.Errorf("the device controls a machine called %[2]q, "+misnamedMarker+
+	return fmt.Errorf("the device seems to control the wrong machine. It reports the name %[2]q, "+misnamedMarker+
 		". The device should control hypervisor %[1]s, so correct its address. "+
 		"If it is the right machine with an outdated name, "+
 		"set `hostname: %[2]s` for the device in Quorate",

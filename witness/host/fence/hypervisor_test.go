@@ -255,7 +255,7 @@ func TestPowerOffOfAHypervisor(t *testing.T) {
 				return v
 			}
 			p.crash("kvm1")
-		}, "", "confirmed off separately in the meantime"},
+		}, "", "already been confirmed off in another way"},
 		{"the executor runs on the hypervisor", func(t *testing.T, p *platform) {
 			p.reportLocation(t, "w1", "", "kvm1")
 			p.crash("kvm1")

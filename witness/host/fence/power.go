@@ -109,7 +109,7 @@ func (f *Fencer) Execute(
 		res = fencing.On(ctx, opened, f.Timing)
 		if res.Outcome != fencing.Confirmed {
 			if advice := f.describeStoppedHypervisor(ctx, s, action.Host); advice != "" {
-				res.Reason = advice + " Details: " + res.Reason
+				res.Reason = advice + " The failed attempt reported: " + res.Reason
 			}
 		}
 	default:

@@ -38,8 +38,9 @@ func describeSkippedStorage(cfg *witness.Config, action *cluster.Action) string 
 	case action.AllowStorage || cfg.Host(action.Host).StorageDevice(cfg) == nil:
 		return ""
 	case action.Request != 0:
-		return " This attempt did not block the host's access to Ceph. To block that access, " +
-			"repeat the command with `--allow-storage`. Quorate does not block a host with an active primary."
+		return " The host also has a Ceph fence device, which this attempt did not use. To block the host's access " +
+			"to Ceph, repeat the command with `--allow-storage`. That works only after every primary on the host " +
+			"has lost its lease."
 	}
 	return " Quorate will block the host's access to Ceph once every primary on the host has lost its lease."
 }

@@ -83,13 +83,13 @@ func (u Updater) WriteChunk(offset int64, chunk []byte) error {
 			maxUpdateBytes>>20)
 	}
 	if info.Size() != offset {
-		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. "+
-			"The witness has %d bytes so far, but the client resumed at byte %d. Start the upgrade again",
-			info.Size(), offset)
+		return entry.Errorf(entry.CodeConflict,
+			"the upload resumed at the wrong position (byte %d instead of %d). Start the upgrade again",
+			offset, info.Size())
 	}
 	if free, _, ok := hw.DiskSpace(filepath.Dir(u.file)); ok && free < reservedDiskBytes+uint64(len(chunk)) {
 		return errors.Join(entry.Errorf(entry.CodeConflict,
-			"cannot accept the update, because the disk has only %d MB free. The witness needs the remaining space "+
+			"the witness's disk is too full for the update. Only %d MB is free, and the witness reserves that space "+
 				"for its own data",
 			free>>20),
 			os.Remove(u.file))

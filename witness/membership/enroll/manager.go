@@ -173,8 +173,8 @@ func (k *CertManager) importCA(ctx context.Context) error {
 	}
 	ca, keyPEM, err := findCAForKey(raw, k.Identity.Current().CACerts)
 	if err != nil {
-		return fmt.Errorf("cannot move the CA key from %s into the witnesses' encrypted storage. "+
-			"Check that the file contains the private key of this witness cluster's CA. Cause: %w", path, err)
+		return fmt.Errorf("cannot import the CA key from %s. The file must contain the private key of the witnesses' "+
+			"CA. Cause: %w", path, err)
 	}
 	state := k.Node.State()
 	if stored := state.CA(); stored != nil && stored.Cert == string(ca.PEM()) {
@@ -282,8 +282,8 @@ func (k *CertManager) loadCA() (*pki.CA, string, error) {
 	if err != nil {
 		return nil, "", &entry.Error{
 			Code: entry.CodeNoQuorum,
-			Msg: "this witness cannot decrypt the CA key. Use another witness. " +
-				"If this witness has just joined, you can also try again in a minute. Cause: " +
+			Msg: "this witness cannot decrypt the CA key. Use another witness, or wait a minute if this one has just " +
+				"joined. Cause: " +
 				err.Error(),
 		}
 	}

@@ -39,9 +39,9 @@ func (k *CertManager) updateCertificateAddress(context.Context) error {
 	// The address becomes a name in the certificate. With the name of another witness, this witness
 	// could impersonate that one.
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
-		return fmt.Errorf("cannot add the host name %[1]s to the certificate of witness %[2]s. "+
-			"%[1]s is also the name of another witness, which %[2]s could then impersonate. "+
-			"Change the peer address of %[2]s to an IP address",
+		return fmt.Errorf("the peer address of witness %[2]s uses the host name %[1]s, which is also another "+
+			"witness's name. Quorate will not add that name to the certificate, because %[2]s could then impersonate "+
+			"witness %[1]s. Change the peer address to an IP address",
 			host, name)
 	}
 	addresses := slices.Clone(leaf.DNSNames)

@@ -158,8 +158,8 @@ func (s *Step) runOnInstance(
 	text, err := callWithRetries(ctx, address, do)
 	if err != nil && !errors.As(err, new(PermanentError)) {
 		s.MarkUnconfirmed()
-		return "was skipped, because it did not respond as expected. " +
-			"This proxy runs on the same host as the failed primary, so it may be down too", nil
+		return "was skipped, because it did not respond or returned an error. It runs on the host of the failed " +
+			"primary, so it may also be down", nil
 	}
 	return text, err
 }

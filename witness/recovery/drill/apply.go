@@ -320,9 +320,8 @@ func (tx Tx) applySkip(c Skip) {
 			"drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again",
 			c.Drill, formatWallTime(next.From))
 	case tx.State.hasUpcomingSkip(c.Drill):
-		tx.Err = entry.Errorf(entry.CodeConflict, "cannot skip another run of drill %s, "+
-			"because one upcoming run has already been skipped. "+
-			"To suspend the drill for longer, set its `blackout_windows`",
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot skip another run of drill %s, because you can skip only "+
+			"one run in advance. To suspend the drill for longer, set its `blackout_windows`",
 			c.Drill)
 	default:
 		reason := message.New("log.requester", "by", textutil.TruncateName(c.By), "reason", tx.ReasonSuffix(c.Reason))

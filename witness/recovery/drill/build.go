@@ -120,8 +120,8 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 		return entry.Refusedf(RuleBusy, "the drill cannot start, because %s", err)
 	}
 	if h := v.Witnesses(); !h.Status.OK() || len(v.Available()) < len(v.Voters) {
-		return entry.Refusedf(RuleUnhealthy, "the drill cannot start, because it requires all witnesses to be "+
-			"healthy. Run `witnessctl status` to find the unhealthy witness. Current status: %s",
+		return entry.Refusedf(RuleUnhealthy, "the drill requires all witnesses to be healthy, but at least one is "+
+			"not. Run `witnessctl status` to find it. Details: %s",
 			h.Reason)
 	}
 	for name, c := range v.DrillState.clusters.Clusters() {
@@ -132,13 +132,12 @@ func (v View) checkCanStart(spec *Spec) *entry.Error {
 		}
 		for _, m := range c.Spec.Members {
 			if v.DrillState.clusters.Host(m.Host).IsBlocklisted() {
-				return entry.Refusedf(RuleUnhealthy, "a drill cannot start while host %s may be on the Ceph "+
-					"blocklist. To restore its storage access, reboot the host and then run `witnessctl fence "+
-					"unblock %[1]s`", m.Host)
+				return entry.Refusedf(RuleUnhealthy, "the drill cannot start, because host %s may still be on the "+
+					"Ceph blocklist. Reboot the host, then run `witnessctl fence unblock %[1]s --reason TEXT`", m.Host)
 			}
 			if v.DrillState.clusters.Host(m.Host).Fenced {
-				return entry.Refusedf(RuleUnhealthy, "a drill requires all hosts to be on, "+
-					"but host %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)
+				return entry.Refusedf(RuleUnhealthy, "a drill requires all hosts to be on, but host %s of cluster %s "+
+					"is off. Run `witnessctl fence on %[1]s --reason TEXT`", m.Host, name)
 			}
 		}
 	}
@@ -154,8 +153,8 @@ func (v View) chooseSubject(spec *Spec) (string, *entry.Error) {
 	var refusal string // This text is returned if there is no candidate.
 	switch spec.Kind {
 	case KindFenceTest:
-		refusal = fmt.Sprintf("cannot test fencing on %s now. The drill needs a replica host that a witness can "+
-			"power off. That host must not run the primary of any cluster",
+		refusal = fmt.Sprintf("cannot test fencing on %s now. The drill may power off only a replica host that runs "+
+			"no primary. It found no such host that a witness can power off",
 			textutil.OrDefault(spec.Host, "any host of "+spec.Cluster))
 		for _, m := range clusters.Cluster(spec.Cluster).Spec.Members {
 			if spec.Host != "" && spec.Host != m.Host {

@@ -221,7 +221,7 @@ func TestValidateReturnsAllErrors(t *testing.T) {
 func TestSwitchoverDrillMustChangePrimary(t *testing.T) {
 	const configPrefix = "drills: [{name: d, kind: switchover, plan: p}]\n" +
 		"plans: [{name: p, clusters: [db], steps: [{id: a, cluster: db, "
-	memlog.ExpectValidationErrors(t, parseConfig(t, configPrefix+"kind: failover}]}]"), "does not power off a primary")
+	memlog.ExpectValidationErrors(t, parseConfig(t, configPrefix+"kind: failover}]}]"), "would power off a primary")
 	must.Equal(t, newWorld(t, configPrefix+"kind: check}]}]").startDrill("d").Rule, drill.RuleSubject)
 	w := newWorld(t, configPrefix+"kind: switchover, to: n}]}]")
 	must.Equal(t, w.startDrill("d"), nil)
@@ -256,7 +256,7 @@ func TestSkipAndNoteLimits(t *testing.T) {
 		Note: drill.Note{ReportID: w.state.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna},
 	}
 	w.runRound(time.Second)
-	must.Contain(t, w.apply(skip).Msg, "already been skipped")
+	must.Contain(t, w.apply(skip).Msg, "skip only one run in advance")
 	for range 100 {
 		w.mustApply(note)
 	}

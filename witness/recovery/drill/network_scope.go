@@ -100,9 +100,9 @@ func checkNonProduction(cfg Config, tested []string) error {
 	clusters, services := findAffected(graph, tested)
 	production := slices.DeleteFunc(services, func(name string) bool { return !cfg.Service(name).IsProduction() })
 	if len(production) > 0 {
-		return fmt.Errorf("it could affect production. The drill affects the tested clusters and every cluster that "+
-			"shares a host with them. These production services depend on those clusters: %s. Choose a cluster or "+
-			"site where all affected services have `environment: non-production`",
+		return fmt.Errorf("it could affect production. These production services are at risk: %s. They use a tested "+
+			"cluster, or a cluster that shares hosts with one. Choose a cluster or site where all affected services "+
+			"have `environment: non-production`",
 			textutil.JoinFirst(production, 5))
 	}
 	unused := slices.DeleteFunc(clusters, func(name string) bool { return len(graph.ServicesOf(name)) > 0 })

@@ -205,7 +205,7 @@ services:
   - {name: staging, environment: non-production, depends_on: [cluster:test, cluster:next, STAGING_NEEDS]}
   - {name: shop, depends_on: [cluster:live, SHOP_NEEDS]}
 drills: [{name: d, DRILL}]`
-	const production = "production services depend on those clusters: shop."
+	const production = "production services are at risk: shop."
 	for _, test := range []struct{ key, value, want string }{
 		{"DRILL", "kind: partition, cluster: test", ""},
 		{"DRILL", "kind: partition, cluster: test, site: north", ""},

@@ -120,9 +120,8 @@ func (v View) checkOccurrence(spec *Spec) (cmd entry.Command, ready bool) {
 			return Announce{
 				Drill:   spec.Name,
 				Version: occurrence.Version,
-				BlockedReason: "a configuration change has put the scheduled time outside the drill's allowed " +
-					"windows. " +
-					"Check the drill's `windows` and `blackout_windows`, and the change freezes",
+				BlockedReason: "the configuration has changed, and no longer allows the drill at its scheduled time. " +
+					"Check the drill's `windows` and `blackout_windows`, and look for a change freeze",
 			}, false
 		}
 	}
@@ -164,8 +163,8 @@ func (v View) buildSchedule(spec *Spec, old *Occurrence, due int64, outcome, rea
 			outcome = Missed
 		}
 		if reason == "" {
-			reason = fmt.Sprintf("the drill needs %s, but no allowed window in the next year is that long. "+
-				"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes",
+			reason = fmt.Sprintf("the drill needs %s, but no allowed window in the next year is that long. Change "+
+				"the drill's `windows` or `blackout_windows`, or shorten a change freeze",
 				spec.reservedTime())
 		}
 	}

@@ -193,11 +193,11 @@ func (d *State) needsAttention(r *Result) bool {
 // the median, the worst value and the count.
 type Trend struct {
 	Outcomes  map[string]int `json:"verdicts" doc:"number of drill runs for each result, such as passed or failed"`
-	Metric    string         `json:"metric" doc:"which duration the 'median', 'worst' and 'sparkline' fields show: 'recovery time', 'automated time' (the time that the automated steps took) or 'time to acknowledge' (for a test alert)"`
+	Metric    string         `json:"metric" doc:"the measurement used for 'median', 'worst' and 'sparkline'. It is 'recovery time', 'automated time' (duration of the automated steps) or 'time to acknowledge' (for a test alert)"`
 	Count     int            `json:"count" doc:"number of drill runs in which a duration was measured"`
 	Median    time.Duration  `json:"median" doc:"nanoseconds"`
 	Worst     time.Duration  `json:"worst" doc:"nanoseconds"`
-	Sparkline string         `json:"sparkline" doc:"the last 24 results, with one character for each. A bar shows the duration of a drill that passed, scaled from 0 to the worst value. 'x' means that the drill did not pass, '?' that it was not measured, and '.' that it did not run"`
+	Sparkline string         `json:"sparkline" doc:"the last 24 results, one character each. A bar means passed, and its height shows the duration relative to the worst value. 'x' means not passed, '?' means not measured, and '.' means not run"`
 }
 
 // TrendOf summarizes the results of one drill, which must be ordered oldest first. The metric is

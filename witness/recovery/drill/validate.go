@@ -40,8 +40,9 @@ func Validate(v *host.Validator, cfg Config, all []Spec, tracksPrimary func(clus
 		}
 		if spec.Kind == KindFenceTest && cfg.Cluster(spec.Cluster) != nil && !tracksPrimary(spec.Cluster) {
 			v.Add(path+".cluster",
-				"cannot run a fence test on cluster %q. The witnesses do not know which node runs its resources, "+
-					"so the test might power off the active node", spec.Cluster)
+				"cannot run a fence test on cluster %q, because the test might power off the active node. The "+
+					"witnesses do not know which node is active. Remove the drill, or choose another cluster",
+				spec.Cluster)
 		}
 		texts := slices.Concat([]string{spec.Scenario}, spec.Objectives, spec.Assumptions, spec.ThirdParties)
 		hasTooManyTexts := max(len(spec.Objectives), len(spec.Assumptions), len(spec.ThirdParties)) > maxTexts
@@ -156,10 +157,9 @@ func (s *Spec) validateKindRequirements(v *host.Validator, path string, cfg Conf
 		}
 		plan := cfg.RecoveryConfig().Plan(s.Plan)
 		if plan != nil && slices.ContainsFunc(plan.Steps, failsOverInDrill) {
-			s.addUnmetRequirement(v, path,
-				"a plan that does not power off a primary. "+
-					"The plan has a step with `kind: failover`, which would do so. "+
-					"Add `when: [failover]` to that step, so that drills skip it")
+			v.Add(path,
+				"the plan of drill %q has a failover step, which would power off a primary. Add `when: [failover]` "+
+					"to that step, so that drills skip it", s.Name)
 		}
 	case KindFenceTest:
 		clusterSpec := cfg.Cluster(s.Cluster)

@@ -155,10 +155,9 @@ func (j *job) checkConfiguration(ctx context.Context) (string, error) {
 	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "some clients could stay connected to the former primary. Whenever HAProxy is reloaded, " +
-	"its open sessions stay in the old process. Quorate can close those through HAProxy's master CLI, but not " +
-	"through the stats socket. Under `endpoints` in Quorate's configuration, set `address` to the master CLI. If " +
-	"HAProxy forwards to PgBouncer, adding a pgbouncer endpoint also solves this. See " +
+const oldSessionsWarning = "some clients could stay connected to the former primary. Quorate uses the stats socket, " +
+	"which cannot close sessions from before an HAProxy reload. Set the endpoint's `address` to HAProxy's master CLI " +
+	"instead. If HAProxy forwards to PgBouncer, you can also add a pgbouncer endpoint. See " +
 	"docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process
@@ -193,9 +192,9 @@ func (j *job) checkReachable(ctx context.Context, servers []server, member strin
 			return err
 		}
 		if status = strings.TrimPrefix(status, "* "); slices.Contains(connectionErrors, status) {
-			return fmt.Errorf("HAProxy cannot send clients to %[1]s. The health check cannot connect to that member "+
-				"(%[2]s). Check the port and the TLS settings of the HAProxy server %[3]s, and any firewall between "+
-				"HAProxy and %[1]s", member, status, s)
+			return fmt.Errorf("the health check cannot connect to member %[1]s (%[2]s). That member would receive no "+
+				"clients. Check the port and TLS settings of server %[3]s in haproxy.cfg. Also check for a firewall "+
+				"between HAProxy and %[1]s", member, status, s)
 		}
 	}
 	return nil
@@ -208,20 +207,20 @@ func (j *job) checkServer(s server) error {
 	switch {
 	case member == "" || s.hasAgentCheck || s.followsResolver:
 	case !s.hasHealthCheck && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
-		return drain.PermanentError(fmt.Sprintf("server %s would keep pointing to %s after a change of primary. "+
-			"HAProxy resolves %s only at startup. Add `resolvers` to that server line in haproxy.cfg. "+
-			"See docs/guides/client-routing.md", s, member, s.fqdn))
+		return drain.PermanentError(fmt.Sprintf("server %[1]s resolves its DNS name only at startup. The name is "+
+			"%[3]s. After a change of primary, clients would still go to %[2]s. Add `resolvers` to that server line "+
+			"in haproxy.cfg. See docs/guides/client-routing.md", s, member, s.fqdn))
 	case !s.hasHealthCheck:
-		return drain.PermanentError(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+
-			"Add a health check that passes only on the primary. See docs/guides/client-routing.md", s))
+		return drain.PermanentError(fmt.Sprintf("server %s has no health check, so it could receive writes while it "+
+			"is a replica. Add a health check that passes only on the primary. See docs/guides/client-routing.md", s))
 	case s.inMaintenance && member == j.step.Target.Member:
 		return drain.PermanentError(fmt.Sprintf("server %s is in maintenance mode and would receive no clients. "+
 			"Run `set server %[1]s state ready` on HAProxy's stats socket", s))
 	case s.usable && j.isNonPrimary(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
-		return fmt.Errorf("HAProxy could send writes to a replica. Its server %s is up, but leads to member %s, "+
-			"which is not the primary. Configure a health check that passes only on the primary, for example with "+
-			"`option httpchk GET /primary`", s, member)
+		return fmt.Errorf("server %s is marked up, although member %s is not the primary. Writes could go to a "+
+			"replica. Configure a health check that passes only on the primary, for example with `option httpchk GET "+
+			"/primary`", s, member)
 	}
 	return nil
 }
@@ -235,10 +234,10 @@ func (j *job) checkBackend(backend string, servers []server) error {
 	// Without a server for the primary, the driver could not end the sessions on it.
 	for _, m := range []recovery.MemberLocation{j.step.Target, j.step.Primary} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
-			return drain.PermanentError(fmt.Sprintf("backend %[1]s has no server for member %[3]s. None of its "+
-				"servers has the address %[2]s or the name %[3]s. A drain requires one backend with a server for "+
-				"each member (see docs/guides/connection-draining.md). If HAProxy reaches %[3]s at a different "+
-				"address, add that address to the member's host %[4]s in the Quorate configuration",
+			return drain.PermanentError(fmt.Sprintf("backend %[1]s has no server for member %[3]s. Quorate looked "+
+				"for a server with the address %[2]s or the name %[3]s. If the server is missing, add it to that "+
+				"backend. If it uses another address, add that address to host %[4]s in Quorate's configuration. See "+
+				"docs/guides/connection-draining.md",
 				backend, m.Address, m.Member, m.Host))
 		}
 	}
@@ -392,8 +391,8 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("HAProxy still has %s open to members other than the primary. "+
-			"Run `show sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
+		return fmt.Errorf("some clients are still connected to a member that is not the primary (%s). Run `show "+
+			"sess` on HAProxy's stats socket to list the sessions", textutil.FormatCount(open, "session"))
 	}
 	return nil
 }

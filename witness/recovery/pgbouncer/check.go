@@ -142,9 +142,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 	}
 	if j.isBehindFloatingAddress(ctx, p, db) {
 		return drain.PermanentError(fmt.Sprintf(
-			"database %s cannot be paused safely. The address %s may be a virtual IP. If the IP moves to another "+
-				"member, Quorate would resume the wrong PgBouncer. Set the endpoint's `address` to the members' own "+
-				"addresses", name, p.remoteHost,
+			"%[2]s may be a virtual IP, because it is not the address of any member. If it moves, Quorate would "+
+				"pause database %[1]s on one PgBouncer and resume it on another. In the endpoint's `address`, list "+
+				"each member's own address instead", name, p.remoteHost,
 		))
 	}
 	hosts := hostsOf(db)
@@ -152,9 +152,9 @@ func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
 		member := j.serverAt(host, db["port"])
 		switch {
 		case member != "" && len(hosts) > 1:
-			return drain.PermanentError(fmt.Sprintf("database %s would send writes to a replica. It lists several "+
-				"hosts, including that of member %s. In pgbouncer.ini, set the database's host to the primary's DNS "+
-				"name or to a load balancer",
+			return drain.PermanentError(fmt.Sprintf("database %s lists several hosts in pgbouncer.ini. One of them "+
+				"is member %s, which would receive writes even as a replica. Set the database's `host` to the "+
+				"primary's DNS name or to a load balancer",
 				name, member))
 		case member != "" && !j.reload:
 			return drain.PermanentError(fmt.Sprintf("database %s connects directly to %s. "+

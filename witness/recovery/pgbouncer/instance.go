@@ -125,8 +125,8 @@ func (in *instance) discoverProcesses(ctx context.Context, maxAge time.Duration,
 		}
 		logins += size
 		if logins > maxLogins {
-			return drain.PermanentError("some PgBouncer processes might not be paused. Quorate cannot find all " +
-				"processes at this address. If the endpoint's `address` is a load balancer, set it to PgBouncer itself")
+			return drain.PermanentError("Quorate cannot find all processes behind this address, so it might not " +
+				"pause them all. Set the endpoint's `address` to PgBouncer itself, not to a load balancer")
 		}
 		if err := in.addSessions(ctx, size, spares); err != nil {
 			return err

@@ -444,7 +444,7 @@ func (j *job) probeDatabase(ctx context.Context, database string) (probeResult, 
 func (j *job) probePrimary(ctx context.Context, database string) error {
 	found, err := j.probeDatabase(ctx, database)
 	if err != nil && j.isFull(ctx, database) {
-		return fmt.Errorf("%w. Database %s has reached max_db_connections", errCannotProbe, database)
+		return fmt.Errorf("%w (database %s has reached max_db_connections)", errCannotProbe, database)
 	}
 	if err != nil {
 		return err

@@ -71,8 +71,9 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 	}
 	c.pg, err = pgconn.ConnectConfig(ctx, pg)
 	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
-		return errors.New("the password was not sent, because Quorate cannot verify the server's identity. Use " +
-			"scram-sha-256 in pg_hba.conf, or set `ca` in the endpoint's settings to verify the server's certificate")
+		return errors.New("Quorate cannot verify the server's identity, so the password was not sent. Enable " +
+			"scram-sha-256 authentication on the server. Alternatively, set the endpoint's `ca`, so that Quorate can " +
+			"verify the server's certificate")
 	}
 	// The text of a ConnectError names the placeholder address, so only its cause is kept.
 	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok {

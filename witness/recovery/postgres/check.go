@@ -65,8 +65,8 @@ func (j *job) runCheck(ctx context.Context) {
 			verdict = health.No
 		}
 		j.addSummaryFinding(rulePrimary, verdict,
-			"cannot estimate the data loss, because witness %s could not query a primary. "+
-				"Run `witnessctl cluster show %s` to see the WAL positions that the members reported. Query error: %v",
+			"cannot estimate the data loss, because witness %s could not query the primary. Run `witnessctl cluster "+
+				"show %s` to see the WAL positions that the members reported. Query error: %v",
 			j.client.Node.Name(), j.client.Cluster, cmp.Or(members.primaryErr, errNoPrimary))
 		return
 	case !members.primaryAlive:
@@ -129,10 +129,9 @@ func (j *job) checkStandbySettings(ctx context.Context, primary, standby *server
 		}
 		unreplayed := standby.Position - min(standby.Replayed, standby.Position)
 		j.addFinding(ruleDelayed, failVerdict,
-			"%s %s. A promotion would first replay the remaining %d bytes of WAL. "+
-				"If replay was held back to keep out a mistake, such as a dropped table, that mistake would be "+
-				"replayed too. To recover to an earlier time instead, start the replica with `recovery_target_time` "+
-				"and `recovery_target_action = promote`",
+			"%s %s. A promotion would first replay the remaining %d bytes of WAL. That includes any mistake that you "+
+				"wanted to keep out, such as a dropped table. To recover to an earlier time instead, start the "+
+				"replica with `recovery_target_time` and `recovery_target_action = promote`",
 			standby.Member, cause, unreplayed)
 	}
 	if standby.ReadOnly {
@@ -221,8 +220,7 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 	case planned:
 		riskText = "It is asynchronous. The switchover loses no data unless the primary fails before it completes"
 	default:
-		riskText = "It is not confirmed to be synchronous, so a promotion would lose any writes that it has not " +
-			"received"
+		riskText = "It may be asynchronous, so a promotion would lose any writes that it has not received"
 	}
 	summary := lagText + ". " + riskText
 	switch {
@@ -233,9 +231,8 @@ func (j *job) checkExpectedLoss(lag recovery.StandbyLag, planned bool) {
 			"turn on synchronous replication",
 			summary)
 	case *rpo == 0, lag.Lag > *rpo, !lag.Measured && lag.LagBytes > 0:
-		j.addSummaryFinding(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could lose more data "+
-			"than that. Wait for the replica to catch up, choose another member, "+
-			"or accept the loss with `--override %s`", summary, *rpo, ruleExpected)
+		j.addSummaryFinding(ruleExpected, health.No, "%s. That loss could exceed the RPO of %s. Wait for the replica "+
+			"to catch up, choose another member, or accept the loss with `--override %s`", summary, *rpo, ruleExpected)
 	default:
 		j.addSummaryFinding(ruleExpected, health.Yes, "%s", summary)
 	}

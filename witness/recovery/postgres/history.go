@@ -78,8 +78,8 @@ func checkNotDiverged(s, primary *server) error {
 		return nil
 	}
 	extraBytes := max(replayed.Position, at.Position) - at.Position
-	return fmt.Errorf("it diverged from %s at WAL position %s on timeline %d. "+
-		"It went on to position %[5]s on timeline %[6]d, with %[4]s of WAL that %[1]s lacks",
+	return fmt.Errorf("it diverged from %s at WAL position %s on timeline %d. Its own WAL continued for %[4]s, up to "+
+		"%[5]s on timeline %[6]d, and %[1]s lacks that WAL",
 		primary.Member, formatLSN(at.Position), at.Timeline, textutil.FormatCount(extraBytes, "byte"),
 		formatLSN(replayed.Position), s.Timeline)
 }

@@ -39,23 +39,23 @@ func TestFork(t *testing.T) {
 		{server{Member: "pg3", Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8}, "it diverged"},
 		{
 			server{Timeline: 1, Replayed: 0x110},
-			"position 0/100 on timeline 1. It went on to position 0/110 on timeline 1, with 16 bytes",
+			"position 0/100 on timeline 1. Its own WAL continued for 16 bytes, up to 0/110 on timeline 1",
 		},
 		{
 			server{Timeline: 2, History: timeline2History, Replayed: 1<<32 + 8},
-			"position 1/0 on timeline 2. It went on to position 1/8 on timeline 2, with 8 bytes",
+			"position 1/0 on timeline 2. Its own WAL continued for 8 bytes, up to 1/8 on timeline 2",
 		},
 		{
 			server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8},
-			"position 0/F0 on timeline 1. It went on to position 0/F8 on timeline 2, with 8 bytes",
+			"position 0/F0 on timeline 1. Its own WAL continued for 8 bytes, up to 0/F8 on timeline 2",
 		},
 		{
 			server{Timeline: 3, History: timeline2History, Replayed: 0x101},
-			"position 0/100 on timeline 1. It went on to position 0/101 on timeline 3, with 1 byte of",
+			"position 0/100 on timeline 1. Its own WAL continued for 1 byte, up to 0/101 on timeline 3",
 		},
 		{
 			server{Timeline: 4, History: timeline3History + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20},
-			"position 1/10 on timeline 3. It went on to position 1/20 on timeline 4, with 16 bytes",
+			"position 1/10 on timeline 3. Its own WAL continued for 16 bytes, up to 1/20 on timeline 4",
 		},
 		{server{System: "7", Timeline: 3, History: timeline3History}, "a different PostgreSQL cluster"},
 	} {

@@ -104,8 +104,8 @@ func (m *markerWriter) Write(
 		}
 		return nil
 	}
-	return errors.New("the test write failed. Another client keeps changing this witness's row in the test " +
-		"table quorate.marker. Check whether two endpoints in the configuration point to the same database")
+	return errors.New("another client keeps overwriting the test row in table quorate.marker. Check whether two " +
+		"Quorate endpoints point to the same database")
 }
 
 // parseNumber parses the value of a numeric column. It returns 0 for NULL.

@@ -60,8 +60,8 @@ func (d *Driver) Identify(ctx context.Context, raw net.Conn, host string) (synth
 		return synthetic.Identity{}, err
 	}
 	if len(result.Rows) != 1 || len(result.Rows[0]) != 2 {
-		return synthetic.Identity{}, errors.New("the server sent an unexpected query result. Check that the " +
-			"address leads to PostgreSQL. The query asked for the server's start time")
+		return synthetic.Identity{}, errors.New("the server sent an unexpected query result when asked for its start " +
+			"time. Check that the address leads to PostgreSQL")
 	}
 	return synthetic.Identity{Server: result.Rows[0][0], IsPrimary: result.Rows[0][1] == "f"}, nil
 }

@@ -70,8 +70,8 @@ func (j *job) addRejoinFindings(primary *server, divergences, pending map[string
 	for _, name := range textutil.SortedKeys(divergences) {
 		if pending[name] == nil {
 			j.addSummaryFinding(ruleDiverged, health.Wait,
-				"%s has rejoined, but any writes that existed only there were discarded. They may include "+
-					"committed transactions. Before it rejoined, %s",
+				"%s has rejoined, but lost any writes that the new primary did not have. Those may include committed "+
+					"transactions. Before it rejoined, %s",
 				name, divergences[name])
 		}
 	}

@@ -96,10 +96,9 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 	if lastConfirmed.Timeline == old.Timeline {
 		oldPosition = max(oldPosition, lastConfirmed.Position)
 	}
-	advice := fmt.Sprintf("When Patroni rewinds the old primary, it discards any changes that exist only there. "+
-		"Before you start Patroni on that host, copy the data directory, "+
-		"or list the changes with `pg_waldump --path DATA/pg_wal --timeline %d --start "+
-		"%s`", old.Timeline, formatLSN(forkPosition))
+	advice := fmt.Sprintf("Patroni will discard those changes when it rewinds the old primary. Copy the old "+
+		"primary's data directory before you start Patroni there. You can also list the changes with `pg_waldump "+
+		"--path DATA/pg_wal --timeline %d --start %s`", old.Timeline, formatLSN(forkPosition))
 	switch {
 	case oldPosition > forkPosition:
 		j.addSummaryFinding(ruleDiverged, health.Wait,
@@ -108,9 +107,8 @@ func (j *job) verifyTimeline(v *survey, lastConfirmed synthetic.Attempt) {
 		// Unlike a switchover, a failover does not stop the old primary cleanly. The step is nil if
 		// the witnesses failed over automatically.
 	case j.change.Step == nil || j.change.Step.Kind == recovery.StepFailover:
-		j.addFinding(ruleDiverged, health.Wait, "the old primary %s may have accepted more writes after it was last "+
-			"seen. "+
-			"The new primary may lack those writes. %s",
+		j.addFinding(ruleDiverged, health.Wait, "the old primary %s may have committed more changes after it was "+
+			"last seen. The new primary may lack them. %s",
 			old.Member, advice)
 	}
 }

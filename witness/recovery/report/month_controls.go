@@ -31,9 +31,9 @@ var methods = []Method{
 	{
 		Figure: "Unobserved time",
 		Method: "Time counts as observed only while a majority of the witnesses are testing the service. The time " +
-			"before the service and its endpoints were configured is unobserved. While the witnesses have no quorum, " +
-			"time in which the service is up also counts as unobserved. To decide whether an availability target was " +
-			"met, all unobserved time is counted as downtime.",
+			"before the service and its endpoints were configured is unobserved. Uptime also counts as unobserved " +
+			"while the witnesses have no quorum. To decide whether an availability target was met, all unobserved " +
+			"time is counted as downtime.",
 		Resolution: "If an endpoint is reconfigured or most witnesses stop, up to 35 seconds of test results are " +
 			"lost. That time counts as unobserved.",
 	},

@@ -75,7 +75,7 @@ func TestMonthReport(t *testing.T) {
 	signed, page := r.issueReport(t, report.Options{Month: "2027-03"})
 	must.Contain(t, string(page), "<h1>Service levels in 2027-03</h1>",
 		"1 of 2 services missed an objective, and the result of 1 service is unknown",
-		"with too little data for a result: 1", ">99.9966%<", ">not observed<", ">1m30s<",
+		"an unknown result (too little data): 1", ">99.9966%<", ">not observed<", ">1m30s<",
 		"failover of demo from pg1 to pg2", "0.10 s to 1.00 s, 2 test transactions lost", "third parties: sso",
 		"Risks opened: 2. Closed: 1. Open at the end of the period: 1. There may have been more",
 		"Drills (excluding dry runs): 1 skipped.", "Restore drills: none", "does not state or imply compliance")

@@ -70,8 +70,8 @@ func (m *Month) buildVerdict() *verdict {
 	v := &verdict{
 		Passed: !m.Partial && met == len(m.Services),
 		Result: fmt.Sprintf("%d of %s missed an objective", missed, textutil.FormatCount(len(m.Services), "service")),
-		Detail: fmt.Sprintf("Services that met all assessed objectives: %d. "+
-			"Services with too little data for a result: %d. Services with no objective to assess: %d.",
+		Detail: fmt.Sprintf("Services that met all assessed objectives: %d. Services with an unknown result (too "+
+			"little data): %d. Services with no objective to assess: %d.",
 			met, unknown, len(m.Services)-missed-unknown-met),
 	}
 	if unknown > 0 {

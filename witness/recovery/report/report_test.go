@@ -128,7 +128,7 @@ func TestPage(t *testing.T) {
 	signed, page := r.issueReport(t, report.Options{Execution: r.executionID})
 	must.Contain(t, string(page), "<b>FAILED.</b> cluster demo was unavailable for 1.5s, which exceeds its RTO of 1s",
 		"Automated steps took 2.00 s, and waiting for operators took 41.00 s", "paused the execution for 1.00 s",
-		"bmc is also a fence device of h2", ">primary</text>", "2 test transactions lost", "No operator has "+
+		"h1 and h2 share fence device bmc", ">primary</text>", "2 test transactions lost", "No operator has "+
 			"signed off")
 	must.Equal(t, bytes.Count(page, []byte("</script>"))+bytes.Count(page, []byte("<img")), 1, "foreign text is markup")
 	for name, file := range map[string][]byte{"r.html": page, "r.json": signed.JSON()} {
@@ -208,7 +208,7 @@ func TestWitnessSignsOnlyMatchingReport(t *testing.T) {
 	_, err := r.signers[0].Issue(t.Context(), report.Options{Execution: r.executionID})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
 	must.Contain(t, err.Error(),
-		"w2: its copy of the report differs from the copy to be signed")
+		"w2: the witnesses generated different reports")
 }
 
 func TestNotTested(t *testing.T) {

@@ -63,8 +63,7 @@ func (n *ReportSigner) HandleRPC(ctx context.Context, _ string, req []byte) ([]b
 	}
 	if digest != request.SHA256 {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"its copy of the report differs from the copy to be signed. "+
-				"Check that all witnesses run the same Quorate version")
+			"the witnesses generated different reports. Check that all witnesses run the same Quorate version")
 	}
 	// The report shows the current state, so its audit log head must be current too. Otherwise the
 	// requester could backdate the report.
@@ -101,8 +100,8 @@ func (n *ReportSigner) Issue(ctx context.Context, options Options) (out *Signed,
 			return out, nil
 		}
 	}
-	return nil, entry.Errorf(entry.CodeNoQuorum, "cannot issue the report, "+
-		"because fewer than two witnesses signed it. Check `witnessctl status` and try again.\n%v", err)
+	return nil, entry.Errorf(entry.CodeNoQuorum, "cannot issue the report, because fewer than two witnesses signed "+
+		"it. Check `witnessctl status` and try again. %v", err)
 }
 
 // collectSignatures asks all voting witnesses in parallel to sign a report. It returns the
@@ -129,15 +128,33 @@ func (n *ReportSigner) collectSignatures(
 			if err == nil && !signature.isValidFor(report) {
 				err = errors.New("the signature does not match the public key that is registered for that witness")
 			}
-			if err == nil {
+			if errs[i] = err; err == nil {
 				signatures[i] = signature
-			} else {
-				errs[i] = fmt.Errorf("no valid signature from witness %s: %w", name, err)
 			}
 		})
 	}
 	wg.Wait()
 	return slices.DeleteFunc(signatures, func(signature Signature) bool {
 		return signature.Sig == ""
-	}), errors.Join(errs...)
+	}), joinSigningErrors(names, errs)
+}
+
+// joinSigningErrors combines the errors of the named witnesses into one line, and lists witnesses
+// with the same error together. It returns nil if all errors are nil.
+func joinSigningErrors(names []string, errs []error) error {
+	witnesses := map[string][]string{}
+	for i, err := range errs {
+		if err != nil {
+			witnesses[err.Error()] = append(witnesses[err.Error()], names[i])
+		}
+	}
+	if len(witnesses) == 0 {
+		return nil
+	}
+	var texts []string
+	for cause, failed := range witnesses {
+		texts = append(texts, fmt.Sprintf("No valid signature from %s: %s", strings.Join(failed, ", "), cause))
+	}
+	slices.Sort(texts)
+	return errors.New(strings.Join(texts, ". "))
 }

@@ -32,9 +32,8 @@ func (o *Outage) Describe() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.IsLowerBound:
-		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost (the new primary has the "+
-			"test transactions up to number %d)",
-			o.Witness, l.Survived)
+		text += fmt.Sprintf(". No acknowledged test transaction from witness %s was lost",
+			o.Witness)
 	case l.Transactions == 0:
 		text += fmt.Sprintf(". No acknowledged write was lost (the new primary has test transaction %d, which "+
 			"witness %s wrote)",
@@ -58,16 +57,14 @@ func (o *Outage) Describe() string {
 			o.Loss.InDoubt)
 	}
 	if o.Loss.IsLowerBound {
-		text += ". The old primary may have accepted application writes after the last test transaction. The " +
-			"data loss is therefore " + o.describeLoss()
+		text += ". The old primary may have accepted application writes after the last test transaction. The data " +
+			"loss is therefore " + o.describeLoss()
 		if o.Loss.UpperBound > 0 {
-			text += ". The maximum is the time from the last surviving test transaction " +
-				"until the old primary was considered stopped"
+			text += ". The maximum assumes that the old primary accepted writes until it was considered stopped"
 		}
 	}
 	if o.Loss.Transactions > 0 {
-		text += fmt.Sprintf(". The numbered test transactions had reached %d on the old primary, but only %d on the "+
-			"new primary",
+		text += fmt.Sprintf(". The last test transaction was number %d on the old primary and %d on the new one",
 			o.Loss.Confirmed, o.Loss.Survived)
 	}
 	return text
@@ -123,13 +120,14 @@ func (o *Outage) describeRecoveryTime() string {
 // Violations returns a finding if the primary change lost writes that it must not lose, whatever
 // the RPO is: synchronously replicated writes, or any acknowledged write in a switchover.
 func (o *Outage) Violations(change PrimaryChange) []health.Finding {
-	var rule, explanation string
+	var rule, explanation, alsoPreserve string
 	switchover := change.Step != nil && change.Step.Kind == recovery.StepSwitchover
 	switch {
 	case o.LostSynchronous > 0:
 		rule = RuleSynchronous
-		explanation = fmt.Sprintf("The new primary lacks %s that a synchronous standby had acknowledged. The wrong "+
-			"replica was promoted. Also preserve the data of the synchronous standby",
+		alsoPreserve = " and of that standby"
+		explanation = fmt.Sprintf("The wrong replica was promoted. It lacks %s that a synchronous standby had "+
+			"acknowledged",
 			textutil.FormatCount(int(o.LostSynchronous), "test transaction"))
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
@@ -137,10 +135,9 @@ func (o *Outage) Violations(change PrimaryChange) []health.Finding {
 	default:
 		return nil
 	}
-	text := fmt.Sprintf("committed data was lost. "+
-		"Preserve the data of the old primary %s, because it may have the only copy of some lost writes. %s. "+
-		"Details: %s",
-		change.PreviousPrimary, explanation, o.Describe())
+	text := fmt.Sprintf("committed data was lost. %[2]s. Preserve the data of the old primary %[1]s%[4]s, which may "+
+		"have the only copy of some lost writes. Details: %[3]s",
+		change.PreviousPrimary, explanation, o.Describe(), alsoPreserve)
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }
 

@@ -228,9 +228,9 @@ func (c *Client) Measure(ctx context.Context, change PrimaryChange) (Outage, err
 			c.includeDrains(latest, &outage)
 			return outage, nil
 		case errors.Is(err, ErrNoPriorWrite):
-			return outage, fmt.Errorf("cannot measure how long the outage lasted. Its start is unknown, because %w. "+
-				"This does not mean that the service is still down. Run `witnessctl cluster history %s` to see when "+
-				"the primary changed", err, c.Cluster)
+			return outage, fmt.Errorf("cannot measure how long the outage lasted. Quorate does not know when it "+
+				"began, because %w. This does not mean that the service is still down. Run `witnessctl cluster "+
+				"history %s` to see when the primary changed", err, c.Cluster)
 		case !SleepFastInterval(ctx):
 			cause := lastErr
 			if cause == nil {

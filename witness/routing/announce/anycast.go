@@ -110,11 +110,10 @@ func (s *anycastServer) watchAddress(ctx context.Context, address netip.Addr, st
 			if listenError := status.listenError.Load(); listenError != nil {
 				err = *listenError
 			}
-			problem := fmt.Sprintf("This witness does not answer DNS queries on %s. "+
-				"BGP announces this anycast address only while DNS works. Check that the witness's DNS server has "+
-				"started, "+
-				"that its loopback interface has that address, and that no firewall or other DNS server blocks the "+
-				"port.\nLast error: %v", address, err)
+			problem := fmt.Sprintf("This witness does not answer DNS queries on %s, so it does not announce that "+
+				"anycast address. Check that its DNS server is running, and that the address is on its loopback "+
+				"interface. Also check whether a firewall or another DNS server blocks the port.\nLast error: "+
+				"%v", address, err)
 			status.problem.Store(&problem)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	messageNotCurrent = "This witness announces no routes yet. " +
-		"The Raft leader must first confirm that this witness is up to date. If this persists, run `witnessctl status`."
+	messageNotCurrent = "This witness announces no routes yet. It is waiting for the leader of the witnesses to " +
+		"confirm that its data is up to date. If this persists, run `witnessctl status`."
 	messageOutOfService = "This witness has withdrawn its routes to the service addresses. " +
 		"It is out of service, or was removed from the witness cluster. Run `witnessctl status` for the cause."
 	messageNoQuorum = "This witness has withdrawn its routes to the service addresses. " +

@@ -181,8 +181,8 @@ func (s *supervisor) decryptPasswords() map[string]string {
 			passwords[router.Name] = previous
 		}
 		s.passwordProblems = append(s.passwordProblems, fmt.Sprintf(
-			"This witness cannot use the configured password of router %s. The password cannot be decrypted. "+
-				"Check that this witness can reach the other witnesses, which have the encryption key.\n%v",
+			"This witness cannot decrypt the BGP password of router %s. Check that it can reach the other "+
+				"witnesses, which have the encryption key.\nError: %v",
 			router.Name, err))
 	}
 	return passwords

@@ -176,7 +176,7 @@ func TestProblemsAreReportedUntilTheyAreFixed(t *testing.T) {
 	f.waitError(t, "exited unexpectedly (exit status 3)")
 	f.installSpeaker(t)
 	f.waitStatus(t, "only the password problem", func(s api.SpeakerStatus) bool {
-		return strings.HasPrefix(s.Error, "This witness cannot use the configured password of router r1.")
+		return strings.HasPrefix(s.Error, "This witness cannot decrypt the BGP password of router r1.")
 	})
 	f.lacksKey.Store(false)
 	f.waitNextHop(t, "10.0.0.1")

@@ -69,9 +69,9 @@ func (h *Host) restrictARP(mayChange, hasWiderScope bool) (problems []string) {
 	if err == nil {
 		return nil
 	}
-	return []string{fmt.Sprintf("This witness may cause address conflicts by answering ARP requests for the anycast "+
-		"addresses. Set the sysctls `net.ipv4.conf.all.arp_ignore=%d` and `net.ipv4.conf.all.arp_announce=%d` on "+
-		"this witness's machine.\n%v",
+	return []string{fmt.Sprintf("The ARP settings on this witness's machine are unsafe for anycast. The machine "+
+		"may cause address conflicts by answering ARP requests for the anycast addresses. Set the sysctls "+
+		"`net.ipv4.conf.all.arp_ignore=%d` and `net.ipv4.conf.all.arp_announce=%d`.\nDetails: %v",
 		arpIgnoreOtherInterfaces, arpAnnounceOwnAddress, err)}
 }
 

@@ -153,10 +153,10 @@ func (h *Host) syncRoutes(rejected []netip.Addr) (problems []string) {
 			continue
 		}
 		if err := netlink.RouteReplace(newUnreachableRoute(address)); err != nil {
-			return []string{fmt.Sprintf("Client traffic could loop between the routers and this witness while a "+
-				"cluster has no primary. The witness cannot add the kernel route that prevents the loop. "+
-				"Turn IP forwarding off on this witness's machine, or give witnessd the "+
-				"capability CAP_NET_ADMIN.\nKernel error: %v", err)}
+			return []string{fmt.Sprintf("This witness cannot add the kernel route that prevents routing loops. "+
+				"While a cluster has no primary, client traffic could loop between the routers and this witness. "+
+				"Give witnessd the capability CAP_NET_ADMIN, or turn off IP forwarding on its machine.\nKernel "+
+				"error: %v", err)}
 		}
 		h.routes[address] = true
 	}

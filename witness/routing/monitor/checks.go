@@ -116,9 +116,8 @@ func (m *Monitor) runCheck(ctx context.Context, v witness.View, address netip.Ad
 		if isSilent && !check.hasConnected && mayLackRoute(v, m.Node.Name(), address) {
 			result.Result = api.AddressUnknown
 			result.Failure = ""
-			result.Text = "the check is inconclusive. The address does not respond to this witness, but may " +
-				"work for clients. No BGP router is configured for the witness's site, so the witness may " +
-				"have no route to the address"
+			result.Text = "this witness gets no response from the address, but clients may still reach it. The " +
+				"witness may lack a route, because no BGP router is configured for its site"
 		}
 		check.result = checkResult{result, t}
 		check.startedAt = startedAt

@@ -197,8 +197,8 @@ func (e *evaluation) evaluateRouter(router *api.RouterStatus, explained []string
 		router.Name, strings.Join(failed, ", "))
 	if len(unserved) > 0 {
 		c = alert.NewCondition(alert.BGPRouterDown, router.Name,
-			"the clients of router %s may be unable to reach the service addresses. "+
-				"No reachable witness has a BGP session with this router (%s)", router.Name,
+			"router %s has no BGP session with any reachable witness on its address %s. Its clients may be unable "+
+				"to reach the service addresses", router.Name,
 			strings.Join(unserved, " or "))
 		c.Severe = true
 		e.routerOutages = append(e.routerOutages, c.Subject)
@@ -240,8 +240,7 @@ func (e *evaluation) evaluateAnycast() {
 		return
 	}
 	c := alert.NewCondition(alert.AnycastStandby, "",
-		"the DNS anycast address is no longer served by %s. A witness stops serving that address while it cannot "+
-			"answer DNS queries",
+		"%s stopped serving the DNS anycast address. A witness does this while it cannot answer DNS queries",
 		strings.Join(witnesses, ", "))
 	c.Witness = witnesses[0]
 	c.Causes = append(e.listSpeakerCauses(witnesses), alert.Subject(alert.WitnessDown, ""))

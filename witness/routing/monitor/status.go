@@ -289,8 +289,8 @@ func listLikelyCauses(a *api.ServiceAddressStatus, failure string) (steps []api.
 				"To keep the address after a reboot, also add it to each host's permanent network configuration.",
 				a.Member, a.Address)
 		}
-		add("A router may be ignoring the route, because it cannot resolve the next hop %s. "+
-			"If the primary is behind another router, set `ebgp-multihop` (FRR) or `multihop` (BIRD), "+
+		add("A router may be ignoring the route, because it cannot resolve the next hop %s. This can happen when "+
+			"the primary is behind another router. In that case, set `ebgp-multihop` (FRR) or `multihop` (BIRD), "+
 			"and add a route to the next hop.",
 			a.NextHop)
 		add("A router may lack an import policy that accepts %s. Add the address to its prefix list or filter.",

@@ -88,7 +88,7 @@ func explainConnectError(raw string) string {
 		return "The router refused the connection. Check that its BGP daemon is running.\n" + raw
 	case strings.Contains(raw, "protocol not available"):
 		return "This witness cannot use the session password. Its kernel lacks CONFIG_TCP_MD5SIG. " +
-			"Use another kernel, or a session without a password.\n" + raw
+			"Use another kernel, or a session without a password.\nError: " + raw
 	case strings.Contains(raw, "timeout"):
 		// The kernel drops segments with a wrong or missing signature without a response.
 		return "The router did not respond. " +

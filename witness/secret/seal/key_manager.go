@@ -243,8 +243,8 @@ func (k *KeyManager) dataKey(s *witness.State, version uint64) (*key, error) {
 	}
 	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
-		return nil, fmt.Errorf("witness %s has not yet received version %d of the encryption key for secrets. "+
-			"That version arrives within seconds once another witness is reachable", k.node.Name(), version)
+		return nil, fmt.Errorf("witness %s has not yet received the key that encrypts secrets (version %d). The key "+
+			"arrives within seconds once another witness is reachable", k.node.Name(), version)
 	}
 	dataKey, err := k.keyPair.unwrapDataKey(text)
 	if err != nil {

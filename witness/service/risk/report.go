@@ -165,6 +165,12 @@ func (a *Analysis) completeItem(item *Item) {
 			item.CostPerHour[impact.Currency] += impact.CostPerHour
 		}
 	}
+	if len(item.Clusters) > 1 {
+		item.Text = strings.Replace(item.Text, "cluster {clusters}", "clusters {clusters}", 1)
+	}
+	if len(item.Services) > 1 {
+		item.Text = strings.Replace(item.Text, "service {services}", "services {services}", 1)
+	}
 	item.Text = strings.Replace(item.Text, "{clusters}", joinNames(item.Clusters), 1)
 	item.Text = strings.Replace(item.Text, "{services}", joinNames(item.Services), 1)
 }

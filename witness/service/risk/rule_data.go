@@ -52,8 +52,8 @@ func (a *analyzer) assessBackups(c *usedCluster) {
 		limit := a.backupAgeLimit(c, o)
 		return limit > 0 && age > limit
 	})
-	old.text = "The newest backup of {clusters} is " + textutil.FormatDays(age) +
-		" old, which is too old for {services}."
+	old.text = "The newest backup of cluster {clusters} is " + textutil.FormatDays(age) +
+		" old, which is too old for service {services}."
 	old.remedy = "Back up more often. Alternatively, if you rely on replication rather than backups to meet the RPO, " +
 		"set a longer `max_backup_age` in the service's tier."
 	old.command = command

@@ -165,7 +165,7 @@ func (a *analyzer) assessSynchronousLinks(c *usedCluster) {
 			link := linkTo(standby)
 			f.subject = link[0] + "+" + link[1]
 			f.text = fmt.Sprintf(
-				"Commits on {clusters} wait %s for a synchronous standby, which is too slow for {services}.",
+				"Synchronous commits on cluster {clusters} wait %s, which is too long for service {services}.",
 				a.roundTrips[link].Round(time.Millisecond))
 			f.detail = fmt.Sprintf("%s: the synchronous standby is on host %s. The round trip between sites %s and "+
 				"%s exceeds the `max_commit_delay` of %s", c.Name, standby, link[0], link[1], limit)

@@ -91,7 +91,7 @@ func (a *analyzer) assessSiteRouting(c *usedCluster, routers []api.RouterStatus,
 	default:
 		a.undecidedIDs[f.id()] = true
 		f.subject = "sessions-unknown"
-		f.text = "It is unknown whether the routes to {clusters} have redundant BGP sessions."
+		f.text = "Quorate cannot tell whether the routes to cluster {clusters} have redundant BGP sessions."
 		f.remedy = "Check that all witnesses are running and report their BGP sessions. " +
 			"A new router has no sessions until its configuration is applied."
 		a.addUnknown(f)

@@ -65,8 +65,8 @@ func (b *builder) addDiagnosis() {
 	b.addStep("List the dependencies with their status. Start with the first dependency that is down.",
 		newCommand("service show", b.Service.Name))
 	if len(service.NamesOf(service.KindThirdParty, b.dependencies)) > 0 {
-		b.addStep("If a third party is down or its status is unknown, ask its support contact. " +
-			"Quorate cannot fail over a third party.")
+		b.addStep("If a third party (an external provider) is down or has an unknown status, contact its support. " +
+			"Quorate has no failover for third parties.")
 	}
 	if len(b.clusters) == 0 {
 		return

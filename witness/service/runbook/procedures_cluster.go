@@ -104,8 +104,8 @@ func (p *clusterProcedures) addLossyPromotion() {
 	if p.spec.Fencing == cluster.FencingNone {
 		p.addStep("If the old primary cannot be recovered in time, power its host off.")
 	} else {
-		p.addStep("If the old primary cannot be recovered in time, make sure that its host is confirmed off. " +
-			"To do that, follow the procedure \"the failover is blocked\" for this cluster.")
+		p.addStep("If the old primary cannot be recovered in time, the witnesses must know that its host is off. " +
+			"Follow the steps in the section \"the failover is blocked\" for this cluster.")
 	}
 	text := "Promote the replica that has the most data."
 	commands := p.commandsForTargets("To promote", func(member string) Command {
@@ -239,12 +239,11 @@ func (p *clusterProcedures) addRollback() {
 	p.addSubsection("Cluster %s: return to the former primary", p.spec.Name)
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
-		p.addText("Before you repair the old primary's host, decide whether you need the writes that " +
-			"only it has. After an automatic failover, the witnesses may power that host on, " +
-			"which can discard those writes. If you need them, fence the host manually now, even if it is " +
-			"already off. The witnesses do not power on a host that an operator has fenced. For the " +
-			"command, see the " +
-			"section \"fence off\" in docs/reference/cli.md.")
+		p.addText("The old primary may have writes that never reached the new primary. After an automatic " +
+			"failover, the witnesses may power its host on again, which can discard those writes. They never power " +
+			"on a host that an operator has fenced. If you need the writes, fence the host manually before you " +
+			"repair it, even if it is already off. For the command, see the section \"fence off\" in " +
+			"docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +
 		"When the host rejoins, it can discard writes that never reached the new primary. " +

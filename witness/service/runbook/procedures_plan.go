@@ -57,8 +57,8 @@ func (b *builder) addPlanStart(plan *recovery.PlanSpec) {
 	if isGenerated || hasStep(recovery.ModePlanned, func(*recovery.StepSpec) bool { return true }) {
 		precondition := ""
 		if hasStep(recovery.ModePlanned, (*recovery.StepSpec).MayPowerOff) {
-			precondition = "Continue only if you have read the plan's steps. This plan includes a step that can " +
-				"fence hosts even in a planned move, when the primaries are healthy. " + powersOff
+			precondition = "Continue only if you have read the plan's steps. One of them can fence hosts even if " +
+				"the primaries are healthy. " + powersOff
 		}
 		b.addDangerousStep(
 			"For a planned move of running primaries, start the plan. It shows its steps and asks for confirmation.",
@@ -111,9 +111,9 @@ func (b *builder) cannotBeFenced(name string) bool {
 
 func (b *builder) addPlanRollback() {
 	b.addSubsection("Roll back a recovery plan")
-	b.addText("To return the primaries to their original members, roll back the running plan. " +
-		"If the plan has ended, run a failback instead. " +
-		"If the plan required approvals, the failback requires the same approvals before it starts.")
+	b.addText("You can return the primaries to their original members in two ways. While the plan is running, use " +
+		"a rollback. After it has ended, use a failback. A failback needs the same approvals as the plan before it " +
+		"starts.")
 	b.addDangerousStep("Move the primaries back to where they were before the plan."+executionNote,
 		"Continue only if the former primaries are usable. "+
 			"If the plan has powered hosts off, "+

@@ -104,9 +104,9 @@ func findClusterConflicts(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfa
 				out = append(out, fmt.Sprintf("%s: all DNS names under %s are reserved for cluster %s. "+
 					"Use a different name for the record", rs.Name, origin, c.Name))
 			case rs.Delegates(origin):
-				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would redirect queries for the DNS names "+
-					"of cluster %s. The witnesses would no longer answer those queries. "+
-					"Use a different name for the record", rs.Name, c.Name))
+				out = append(out, fmt.Sprintf("%s: this record would hide the DNS names of cluster %s. A "+
+					"delegation or DNAME sends all queries below its name elsewhere. Use a different name for the "+
+					"record", rs.Name, c.Name))
 			}
 		}
 	}

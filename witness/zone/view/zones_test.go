@@ -30,8 +30,8 @@ func TestCheck(t *testing.T) {
 			},
 		},
 		{"x.demo A 192.0.2.1", []host.ValidationError{{Msg: "reserved for cluster demo"}}},
-		{"demo DNAME x", []host.ValidationError{{Msg: "would redirect queries for the DNS names of cluster"}}},
-		{"@ DNAME x.test.", []host.ValidationError{{Msg: "would redirect queries for the DNS names of cluster"}}},
+		{"demo DNAME x", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
+		{"@ DNAME x.test.", []host.ValidationError{{Msg: "would hide the DNS names of cluster"}}},
 	} {
 		cfg := configWithRecords(tt.records)
 		got := Validate(&cfg)

@@ -50,8 +50,8 @@ func CheckSettings(dir string) Findings {
 			"Remove `disabled` under [failover] in %s/ctdb.conf", dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "public_addresses")); err != nil {
-		f.addWarning("if a node were cut off from the cluster, its clients would stay on it. "+
-			"CTDB has no public addresses to move to another node. Create %s/public_addresses", dir)
+		f.addWarning("CTDB has no public addresses, so it cannot move clients away from an isolated node. Create "+
+			"%s/public_addresses", dir)
 	}
 	return f
 }
@@ -64,8 +64,8 @@ func (f *Findings) CheckSamba(ctx context.Context) {
 	case err != nil:
 		f.addWarning("smb.conf was not checked, because testparm failed. Run `testparm`. Cause: %v", err)
 	case !strings.EqualFold(strings.TrimSpace(string(out)), "yes"):
-		f.addWarning("SMB clients on different nodes could corrupt files, because Samba does not share its locks. " +
-			"Set `clustering = yes` in smb.conf, unless this node serves only NFS")
+		f.addWarning("clustering is off in Samba, so the nodes do not share locks and SMB clients could corrupt " +
+			"files. Set `clustering = yes` in smb.conf, unless this node serves only NFS")
 	}
 }
 
@@ -83,19 +83,19 @@ func isExecutable(path string) bool {
 // checkEventScripts checks which script adds the public addresses. CTDB runs every executable one.
 func (f *Findings) checkEventScripts(dir string) {
 	if isExecutable(filepath.Join(dir, "10.interface.script")) {
-		f.addError("two nodes could serve the same public address after a partition. CTDB's script 10.interface " +
-			"assigns addresses without asking the agent. " +
-			"Stop CTDB, and run `ctdb event script disable legacy 10.interface`")
+		f.addError("the event script 10.interface is enabled, and assigns addresses without asking the agent. Two " +
+			"nodes could serve the same public address after a partition. Stop CTDB, and run `ctdb event script " +
+			"disable legacy 10.interface`")
 	}
 	if !isExecutable(filepath.Join(dir, "10.quorate.script")) {
-		f.addError("the agent cannot manage the public addresses. "+
-			"Copy 10.quorate.script from the CTDB guide to the directory %s, and make it executable", dir)
+		f.addError("10.quorate.script is missing or not executable, so the agent cannot manage the public addresses. "+
+			"Copy the script from docs/guides/samba-ctdb.md to %s, and make it executable", dir)
 	}
 	for _, name := range []string{"11.natgw", "91.lvs"} {
 		if isExecutable(filepath.Join(dir, name+".script")) {
-			f.addWarning("two nodes could have the same IP address after a partition. The event script %s assigns an "+
-				"address that the agent does not manage. "+
-				"Unless you need that script, run `ctdb event script disable legacy %[1]s`", name)
+			f.addWarning("the event script %s assigns an IP address that the agent does not manage. Two nodes could "+
+				"both have that address after a partition. Unless you need that script, run `ctdb event script "+
+				"disable legacy %[1]s`", name)
 		}
 	}
 }
@@ -114,19 +114,19 @@ func (f *Findings) checkTunables(path string) {
 		return byDefault
 	}
 	if get("KeepaliveInterval", 5)*get("KeepaliveLimit", 5) < permit.Reservation.Seconds() {
-		f.addError("CTDB could discard the file locks of an isolated node while that node still serves clients. "+
-			"In %s, raise KeepaliveInterval or KeepaliveLimit so that their product is at least 8 seconds", path)
+		f.addError("CTDB's keepalive timeout is too short. CTDB could discard the file locks of an isolated node "+
+			"that still serves clients. Raise KeepaliveInterval * KeepaliveLimit to at least 8 seconds in %s", path)
 	}
 	if get("TakeoverTimeout", 9) <= takeTimeout.Seconds() {
-		f.addWarning("CTDB may ban a node for waiting too long to take over a public address. "+
+		f.addWarning("TakeoverTimeout is too short. CTDB may ban a node that is still taking over a public address. "+
 			"Set TakeoverTimeout=30 in %s", path)
 	}
 	if get("EventScriptTimeout", 30) <= takeTimeout.Seconds() {
-		f.addWarning("CTDB may ban a node during the takeover of a public address, because EventScriptTimeout is "+
-			"too short. Set EventScriptTimeout=30 in %s", path)
+		f.addWarning("EventScriptTimeout is too short. CTDB may ban a node that is still taking over a public "+
+			"address. Set EventScriptTimeout=30 in %s", path)
 	}
 	if get("RecoveryBanPeriod", 300) > maxBanSeconds {
-		f.addWarning("if CTDB bans a node, that node stays unavailable for failover for a long time. "+
+		f.addWarning("RecoveryBanPeriod is too long. A banned node is unavailable for failover during that period. "+
 			"Set RecoveryBanPeriod=30 in %s", path)
 	}
 }

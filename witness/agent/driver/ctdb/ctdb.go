@@ -215,8 +215,8 @@ func (g *gateway) Demote(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 	if !pollUntil(ctx, pollInterval/4, func() bool { return g.hasSteppedDown(ctx) }) {
-		return errors.New("this node may still act as the CTDB leader. " +
-			"Its recovery daemon has not reacted to the loss of the cluster lock")
+		return errors.New("CTDB's recovery daemon has not reacted to the loss of the cluster lock. This node may " +
+			"still act as the CTDB leader")
 	}
 	return g.dir.removeFile(fileLeader)
 }

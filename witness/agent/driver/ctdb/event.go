@@ -61,8 +61,8 @@ func (d RunDir) awaitAddress(ctx context.Context, ip netip.Addr) error {
 		return isPresent || selffence.Now() > d.readHeartbeat().RepliedAt+maxSilence
 	}
 	if !pollUntil(ctx, pollInterval/4, isOver) {
-		return fmt.Errorf("this node cannot serve the public address %s. Either another node still has the "+
-			"address, or witness-agent cannot add it. Run `witnessctl cluster show` and read the warnings", ip)
+		return fmt.Errorf("this node cannot serve the public address %s. Either another node still has the address, "+
+			"or the agent cannot add it. Run `witnessctl cluster show` and read the warnings", ip)
 	}
 	return d.checkAgentRunning()
 }
@@ -92,7 +92,7 @@ func (d RunDir) closeOrphanedSessions() error {
 
 func (d RunDir) checkAgentRunning() error {
 	if at := d.readHeartbeat().At; at == 0 || selffence.Now() > at+maxSilence {
-		return errors.New("this node cannot serve public addresses, because witness-agent is stopped or hung. " +
+		return errors.New("the agent's daemon is stopped or hung, so this node cannot serve public addresses. " +
 			"Restart the agent, and check that agent.yaml has a lease with a `ctdb` section")
 	}
 	return nil

@@ -83,8 +83,8 @@ func (n nodeState) describeOutage(now time.Duration) string {
 			"If this lasts for more than a minute, read CTDB's log"
 	}
 	if ends := n.listBrokenLinkEnds(now); len(ends) > 0 {
-		return "clients may hang, because the CTDB nodes " + strings.Join(ends, " and ") +
-			" cannot reach each other. Repair the network, or run `ctdb stop` on one of them"
+		return "the CTDB nodes " + strings.Join(ends, " and ") +
+			" cannot reach each other, so clients may hang. Repair the network, or run `ctdb stop` on one of them"
 	}
 	var unserved []string
 	for _, ip := range n.publicAddresses {
@@ -127,8 +127,8 @@ func (n nodeState) checkEligible(now time.Duration) error {
 	case len(n.findings.Errors) > 0:
 		return errors.New(n.findings.Errors[0])
 	case !isOwnLockHelper(n.clusterLock):
-		return errors.New("the running ctdbd does not use `witness-agent ctdb-lock` as its cluster lock. " +
-			"To load the current ctdb.conf, stop CTDB on all nodes before it is started again on any node")
+		return errors.New("the running ctdbd does not use `witness-agent ctdb-lock` as its cluster lock. To load the " +
+			"current ctdb.conf, first stop CTDB on all nodes. Then start it again")
 	case n.heartbeatFailed:
 		return fmt.Errorf("the agent cannot write to %s. Check that /run has free space", DefaultRunDir)
 	case !n.canLead:
@@ -140,8 +140,8 @@ func (n nodeState) checkEligible(now time.Duration) error {
 	case followsLeader && n.flags&(flagUnhealthy|flagDisabled) != 0:
 		return errors.New(unhealthyText)
 	case n.isPrimary && now > announcementDue:
-		return errors.New("the node should be the CTDB leader, but does not act as the leader. " +
-			"Its recovery daemon may be hung. Read CTDB's log")
+		return errors.New("this node holds the lease, but does not act as the CTDB leader. CTDB's recovery daemon " +
+			"may be hung. Read CTDB's log")
 	}
 	return nil
 }
@@ -152,8 +152,8 @@ func (n nodeState) listWarnings(now time.Duration) (warnings []string) {
 			". Check the private network, and ctdbd on each disconnected node")
 	}
 	if now > n.repliedAt+maxSilence {
-		warnings = append(warnings, "this node cannot serve public addresses. The agent on the CTDB leader must "+
-			"approve each address, but is unreachable through CTDB. Run `ctdb nodestatus all`")
+		warnings = append(warnings, "this node cannot reach the agent on the CTDB leader. Without that agent's "+
+			"approval, this node cannot serve public addresses. Run `ctdb nodestatus all`")
 	}
 	if n.isPrimary && n.flags&(flagUnhealthy|flagDisabled) != 0 {
 		warnings = append(warnings, unhealthyText)

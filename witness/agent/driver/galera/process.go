@@ -106,9 +106,9 @@ func (c Config) readSavedPosition() (saved []string, err error) {
 	return saved, nil
 }
 
-var errPeerIsBehind = errors.New("the server was not started, because rejoining would erase writes that the other " +
-	"node lacks. The other node may have been bootstrapped manually. Back up both data directories before you start " +
-	"or stop a server. Then decide which node's data to keep")
+var errPeerIsBehind = errors.New("the server was not started, because it has writes that the other node lacks. " +
+	"Rejoining would erase them. The other node may have been bootstrapped manually. Back up both data directories " +
+	"before you start or stop a server. Then decide which node's data to keep")
 
 // lacksOwnWrites reports whether the other node formed its component before the last commit of this
 // stopped node. Joining that component would discard acknowledged writes.
@@ -164,8 +164,8 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 		return observation{}, err
 	}
 	if !after.ModTime().Equal(before.ModTime()) {
-		return observation{}, errors.New("the server started while galera_recovery was reading its last committed " +
-			"position. The result may be outdated, so the agent discarded it")
+		return observation{}, errors.New("the agent could not determine the server's last committed position. The " +
+			"server started while galera_recovery was running, so the result may be outdated")
 	}
 	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
 	return seen, nil

@@ -92,18 +92,18 @@ func checkOptionFiles(file values) (unsafe []string) {
 			"Remove wsrep_new_cluster and pc.bootstrap from the option files")
 	}
 	if isOn(cmp.Or(provider["pc.recovery"], "true")) {
-		unsafe = append(unsafe, "a fenced node could restart and form its own primary component (split-brain). "+
-			"Add pc.recovery=false to wsrep_provider_options in the option files. "+
-			"You do not need to restart the server for this change")
+		unsafe = append(unsafe, "pc.recovery is on, so a fenced node could restart as its own primary component "+
+			"(split-brain). Add pc.recovery=false to wsrep_provider_options in the option files. You do not need to "+
+			"restart the server for this change")
 	}
 	if isOn(provider[ignoreSplitBrain]) {
 		unsafe = append(unsafe, "both nodes could keep accepting writes after a partition. "+
 			"Remove pc.ignore_sb from the option files")
 	}
 	if parsePeriod(configuredTimeout(file)) < minSuspectTimeout {
-		unsafe = append(unsafe, "a partition could stop both nodes from serving, because evs.suspect_timeout is "+
-			"too short. The witnesses need more time to choose which node continues. "+
-			"Set evs.suspect_timeout to at least PT3S (3 seconds) in the server's option files")
+		unsafe = append(unsafe, "evs.suspect_timeout is too short. In a partition, both nodes could stop serving "+
+			"before the witnesses have chosen one to continue. Set evs.suspect_timeout to at least PT3S (3 seconds) "+
+			"in the server's option files")
 	}
 	return append(unsafe, checkQuorumOptions(provider, "in the option files")...)
 }

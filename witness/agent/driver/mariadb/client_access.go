@@ -208,8 +208,8 @@ func (s *server) forgetPromotion() {
 func (s *server) unblockClients(st serverState) error {
 	if err := s.clientFirewall().removeRules(parseListener(st.vars)); err != nil {
 		return fmt.Errorf(
-			"clients may be unable to connect, because the agent could not remove its nftables rules. These rules "+
-				"are meant to block clients only while the server is a replica. Cause: %w", err,
+			"the agent could not remove the nftables rules that keep clients away from a replica. Clients may be "+
+				"unable to connect to this server. Cause: %w", err,
 		)
 	}
 	// An agent that may not change the mode has not restricted it either.

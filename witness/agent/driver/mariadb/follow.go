@@ -32,7 +32,7 @@ func (s *server) Follow(ctx context.Context, holder driver.Holder) (lost string,
 	}
 	if st.isPrimary() {
 		return "", errors.New("this server still accepts writes, although another member is the primary. The agent " +
-			"must make this server read-only before it starts replication")
+			"will start replication only after it has made this server read-only")
 	}
 	s.forgetPromotion()
 	s.blockClientsUnlessPrimary(ctx)
@@ -142,9 +142,8 @@ func (s *server) startUnlessDiverged(
 	// both agree on whether tables existed before the first GTID.
 	sameOrigin := formatLastGTIDs(holder.Base) == "" && holder.Base[unloggedHistory] == saved.Inherited[unloggedHistory]
 	if formatLastGTIDs(localPosition) == "" && !sameOrigin {
-		return "", s.recordFollowError("Replication was not started, because this member has no GTID position. It " +
-			"may lack data that the primary " + holder.Member + " stored without GTIDs, and replication cannot copy " +
-			"such data" +
+		return "", s.recordFollowError("Replication was not started, because this member has no GTID position. The " +
+			"primary " + holder.Member + " may have older data without GTIDs, which replication cannot copy" +
 			rebuildAdvice)
 	}
 	mine, theirs := mergePositions(localPosition, saved.Inherited), mergePositions(primary.appliedPosition(),

@@ -197,9 +197,9 @@ func (s *server) checkListening(ctx context.Context, st serverState, saved saved
 		if cause == nil {
 			continue
 		}
-		problem := fmt.Sprintf("Clients cannot reach the server at %s. Cause: %s. Check the member's address and "+
-			"port in the Quorate configuration, the firewall, and MariaDB's option file (currently bind_address=%s "+
-			"and port=%s)",
+		problem := fmt.Sprintf("Clients cannot reach the server at %s. Cause: %s. MariaDB currently has "+
+			"bind_address=%s and port=%s. Compare these with the member's address and port in the Quorate "+
+			"configuration. Also check the firewall",
 			address, cause, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"])
 		if i == 0 {
 			return nil, statusError(problem)

@@ -325,8 +325,8 @@ func (s *server) hasDifferentMarkers(ctx context.Context, source *sql.DB) (bool,
 		// either, and blocks failover.
 		return false, nil
 	} else if err != nil {
-		return false, fmt.Errorf("the agent cannot check whether the primary's binary log was reset. Resets are "+
-			"recorded in the primary's table mysql.event, and reading that table failed: %s",
+		return false, fmt.Errorf("the agent cannot read the table mysql.event on the primary. The agent uses that "+
+			"table to detect a reset of the primary's binary log. Cause: %s",
 			stableErrorText(err))
 	}
 	mine, err := readMarkers(ctx, s.db)
@@ -353,9 +353,9 @@ func (s *server) replicasHaveMarker(ctx context.Context, st serverState, saved s
 			theirs, err = readMarkers(ctx, db)
 		}
 		if err != nil {
-			return false, fmt.Errorf("cannot check whether the replica %s has been rebuilt. The primary's binary "+
-				"log has a gap, so every replica must be rebuilt once from a new backup. Make sure that the agent "+
-				"can connect to the replica. The query failed with: %w", peer.Member, err)
+			return false, fmt.Errorf("the agent cannot query replica %s to check whether it has been rebuilt. Every "+
+				"replica must be rebuilt from a new backup, because the primary's binary log has a gap. Make sure "+
+				"that the agent can connect to the replica. Cause: %w", peer.Member, err)
 		}
 		if theirs != mine {
 			return false, nil

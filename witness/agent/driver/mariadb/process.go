@@ -120,9 +120,9 @@ func (s *server) checkSocketUnused(ctx context.Context) error {
 		return checkSupported(row{"version": version})
 	}
 	if listens {
-		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. The agent finds the "+
-			"process through a file lock in the data directory. Check that `datadir` in agent.yaml (%s) is the "+
-			"server's data directory, and that MariaDB's `aria_log_dir_path` has its default value",
+		return fmt.Errorf("a server listens at %s, but the agent cannot find its process. Check that `datadir` in "+
+			"agent.yaml (%s) is the server's data directory. Also check that MariaDB's `aria_log_dir_path` has its "+
+			"default value",
 			s.Socket, s.DataDir)
 	}
 	return nil

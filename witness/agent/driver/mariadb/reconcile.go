@@ -171,8 +171,8 @@ func (s *server) copyEventStates(ctx context.Context, st serverState, source *sq
 	}
 	theirs, err := queryRows(ctx, source, allEventsQuery)
 	if err != nil {
-		return fmt.Errorf("cannot read the primary's scheduled events to find out which of them are disabled. If "+
-			"this member is promoted now, it may run events that are disabled on the primary. Cause: %w", err)
+		return fmt.Errorf("the agent cannot read the primary's scheduled events. After a promotion, this member "+
+			"could run events that are disabled on the primary. Cause: %w", err)
 	}
 	for _, event := range theirs {
 		want := "SLAVESIDE_DISABLED"

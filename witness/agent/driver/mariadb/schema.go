@@ -88,14 +88,14 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 		names = append(names, table["db"]+"."+table["name"])
 	}
 	if len(names) > 0 {
-		warnings = append(warnings, "MEMORY tables lose their rows when a member restarts, which can stop "+
-			"replication. On the primary, convert these tables to InnoDB: "+textutil.JoinFirst(names, 8))
+		warnings = append(warnings, "This server has MEMORY tables. They lose their rows at a restart, which can "+
+			"stop replication. On the primary, convert these tables to InnoDB: "+textutil.JoinFirst(names, 8))
 	}
 	blockErr := s.checkCanBlockClients()
 	if blockErr != nil {
 		warnings = append(warnings,
-			"Privileged users can write to this server while it is a replica, despite read_only. The agent cannot "+
-				"block their connections. Cause: "+blockErr.Error())
+			"The agent cannot block client connections while this server is a replica. Privileged users could then "+
+				"write to it despite read_only. Cause: "+blockErr.Error())
 	}
 	if blockErr == nil && len(s.replicaClients) == 0 {
 		return warnings, nil
@@ -107,10 +107,10 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	}
 	if len(names) > 0 {
 		warnings = append(warnings,
-			"Clients that reach a replica can write to it despite read_only. They can use these privileged "+
-				"accounts, routines and views: "+textutil.JoinFirst(names, 8)+
-				". Revoke READ_ONLY ADMIN from those accounts, or change the definer of those routines and views. Do "+
-				"so only on the primary, which replicates the change")
+			"Clients can write to a replica, because these accounts, routines or views bypass "+
+				"read_only: "+textutil.JoinFirst(names, 8)+
+				". For an account, revoke READ_ONLY ADMIN. For a routine or view, change its definer. Make these "+
+				"changes only on the primary")
 	}
 	return warnings, err
 }

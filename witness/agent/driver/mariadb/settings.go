@@ -102,9 +102,9 @@ func unsafeStartOptions(file row) (problems []string) {
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
 		problems = append(problems,
-			"Scheduled events would run even while this server is a replica. Remove event_scheduler from MariaDB's "+
-				"option file. Then set `event_scheduler: true` in agent.yaml, so that the agent enables the "+
-				"scheduler only on the primary")
+			"MariaDB's option file enables event_scheduler, so events would run even on a replica. Remove that "+
+				"option, and set `event_scheduler: true` in agent.yaml instead. The agent then enables the scheduler "+
+				"only on the primary")
 	}
 	return problems
 }
@@ -114,9 +114,8 @@ func unsafeStartOptions(file row) (problems []string) {
 func disqualifyingSettings(st serverState) (problems []string) {
 	for _, name := range []string{"log_bin", "log_slave_updates"} {
 		if st.vars[name] != "ON" {
-			problems = append(problems, "Other members would be unable to replicate all data from this server. "+
-				"Enable "+name+
-				" in its option file and restart the server")
+			problems = append(problems, name+" is off, so other members cannot replicate all data from this server. "+
+				"Enable "+name+" in the option file and restart the server")
 		}
 	}
 	for _, name := range []string{"innodb_read_only", "tx_read_only"} {
@@ -144,8 +143,8 @@ func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 		warnings = unsafeStartOptions(file)
 		if file["skip_slave_start"] != "ON" {
 			warnings = append(warnings,
-				"After a restart the server would replicate before the agent has checked its data for divergence. "+
-					"Add skip_slave_start=ON to its option file")
+				"skip_slave_start is not enabled. After a restart, replication would start before the agent has "+
+					"checked for diverged data. Add skip_slave_start=ON to the option file")
 		}
 	}
 	for _, r := range recommendedSettings {
@@ -155,8 +154,8 @@ func (c Config) settingWarnings(st serverState, file row) (warnings []string) {
 		}
 	}
 	if truncatesBinlogOnRecovery(file, st.vars["version"]) && st.vars["innodb_flush_log_at_trx_commit"] == "1" {
-		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. Set "+
-			"innodb_flush_log_at_trx_commit=3. Unlike 1, that value also flushes the final step of each commit to disk")
+		warnings = append(warnings, "innodb_flush_log_at_trx_commit=1 is unsafe with init_rpl_role=SLAVE. Crash "+
+			"recovery can roll back acknowledged commits. Set innodb_flush_log_at_trx_commit=3")
 	}
 	if st.vars["event_scheduler"] == "ON" && !c.EventScheduler {
 		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. Set "+

@@ -139,8 +139,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 		out.Unreachable = s.reachability.Unreachable()
 		out.WritesBlocked = errorText(s.checkGlobalLock(st))
 		if filter := st.replicationFilter(); filter != "" {
-			out.Warnings = append(out.Warnings, "If this server becomes a replica, it will not apply all changes "+
-				"from the primary. To prevent this, remove the setting "+filter)
+			out.Warnings = append(out.Warnings, filter+" is set, so this server would skip changes "+
+				"if it became a replica. Remove that setting")
 		}
 	} else {
 		describeReplication(st, saved, &out)
@@ -171,8 +171,8 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 // Several messages end with one of these pieces of advice.
 const (
 	rebuildAdvice = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
-	catchUpAdvice = ". Wait until the replica has caught up with the primary. To allow its promotion now and lose " +
-		"the missing changes, run STOP SLAVE; RESET SLAVE ALL"
+	catchUpAdvice = ". Wait until the replica has caught up. If you must promote it now, run STOP SLAVE; RESET SLAVE " +
+		"ALL. You then lose the missing changes"
 )
 
 // statusError is a problem that a check has found. Its text consists of full sentences, and is
@@ -228,7 +228,7 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 		return nil
 	}
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		return statusError("This server cannot be the primary, because it filters its binary log, so replicas would " +
+		return statusError("This server cannot be the primary, because it filters its binary log. Its replicas would " +
 			"miss writes. Remove " + filter + " and restart the server")
 	}
 	if st.slaveStatus == nil {
@@ -251,12 +251,12 @@ func (s *server) checkReplicaEligible(ctx context.Context, st serverState, saved
 			"The agent switches it to GTIDs " +
 			"as soon as the primary is reachable")
 	case st.areBothThreadsStopped() && !st.appliedPosition().Covers(st.receivedPosition()):
-		return statusError("Replication was stopped before all changes were applied. If you stopped replication " +
-			"yourself, run START SLAVE. Once replication restarts, the replica fetches the remaining changes again" +
+		return statusError("Replication was stopped before all changes were applied. If you stopped it yourself, run " +
+			"START SLAVE" +
 			catchUpAdvice)
 	case s.Synchronous && (restarted || !caughtUp):
-		return statusError("The replica has not caught up since it was started. It may lack commits that it had " +
-			"acknowledged before the restart" + catchUpAdvice)
+		return statusError("The replica has not caught up since its last start. It may lack commits that it had " +
+			"acknowledged earlier" + catchUpAdvice)
 	}
 	checked := saved.Epoch != 0 && !restarted
 	if checked && caughtUp && st.isIOThreadRunning() {

@@ -168,9 +168,9 @@ func (f replicaSurvey) buildWarnings(clients int) []string {
 	if clients <= f.acknowledging+len(f.unknown) || len(f.nonMembers) == 0 {
 		return f.unknown
 	}
-	return append(f.unknown, "A failover could lose commits, because a replica outside the cluster acknowledges "+
-		"them. The primary then does not wait for the cluster's own replica. Set rpl_semi_sync_slave_enabled=OFF and "+
-		"restart replication on "+strings.Join(f.nonMembers, ", "))
+	return append(f.unknown, "A replica outside the cluster acknowledges commits in place of the cluster's own "+
+		"replica. A failover could lose those commits. On each outside replica, set rpl_semi_sync_slave_enabled=OFF "+
+		"and restart replication. Outside replicas: "+strings.Join(f.nonMembers, ", "))
 }
 
 // surveyReplicas finds out which connected replicas are members, acknowledge commits and have

@@ -166,26 +166,26 @@ func (c *cib) checkNodeEligible(nodeName, lease, ticket string) error {
 			"Pacemaker has no ocf:quorate:lease resource with lease=" + lease + ", either standalone or in a group",
 		)
 	case leaseIndex > 0:
-		return fmt.Errorf("the Pacemaker resource %s would run without the lease. The ocf:quorate:lease resource "+
-			"must start first. Make %s the first resource in the group %s",
+		return fmt.Errorf("the lease resource does not start first, so resource %s would run without the lease. Make "+
+			"%s the first resource in the group %s",
 			leaseGroup.Members[0].ID, leaseGroup.Members[leaseIndex].ID, leaseGroup.ID)
 	}
 	for _, resource := range c.Primitives {
 		// Pacemaker starts nothing before it has fenced an unreachable node, and only the lease
 		// holder may use the witnesses to fence a node.
 		if ticket == "" && resource.Type == "fence_witness" && resource.Parameters.get("cluster") == lease {
-			return fmt.Errorf("failover would deadlock because `pacemaker.ticket` is not set. The STONITH resource "+
-				"%q works only on the node that holds the Quorate lease. Without a ticket, the surviving node cannot "+
-				"acquire that lease until fencing has succeeded. Set `pacemaker.ticket` in agent.yaml on every node "+
-				"(see docs/guides/pacemaker-tickets.md)", resource.ID)
+			return fmt.Errorf("`pacemaker.ticket` is not set, so failover would deadlock. The surviving node needs "+
+				"the Quorate lease to use the STONITH resource %q. But without a ticket, it gets the lease only "+
+				"after fencing has succeeded. Set `pacemaker.ticket` in agent.yaml on every node (see "+
+				"docs/guides/pacemaker-tickets.md)", resource.ID)
 		}
 	}
 	for _, constraint := range c.Constraints {
 		isOnLeaseResource := constraint.Resource == leaseGroup.ID || constraint.Resource == leaseGroup.Members[0].ID
 		if constraint.Ticket == ticket && !isOnLeaseResource {
-			return fmt.Errorf("a resource could keep running after the lease expires. It depends directly on "+
-				"the ticket instead of on the lease resource. Replace the rsc_ticket constraint %s with order and "+
-				"colocation constraints on %s, which manages the lease",
+			return fmt.Errorf("the rsc_ticket constraint %s ties a resource directly to the ticket. That resource "+
+				"could keep running after the lease expires. Replace the constraint with order and colocation "+
+				"constraints, so that the resource depends on %s",
 				constraint.ID, leaseGroup.ID)
 		}
 	}

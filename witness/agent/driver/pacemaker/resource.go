@@ -88,8 +88,8 @@ func (r Resource) checkMayRun(markers markerFiles) error {
 	}
 	if !markers.hasMarker(markerHeld) {
 		return errors.New("witness-agent does not allow this ocf:quorate:lease resource to run on this node. This is " +
-			"normal while the node is giving up the lease. Otherwise, check that the " +
-			"lease " + r.Lease + " uses the pacemaker driver in agent.yaml")
+			"normal while the node is giving up the lease. If it persists, check in agent.yaml that the lease " +
+			"\"" + r.Lease + "\" uses the pacemaker driver")
 	}
 	return nil
 }

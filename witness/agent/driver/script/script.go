@@ -142,9 +142,9 @@ func parsePosition(out string) (api.Position, error) {
 		p[word[:i]] = n
 	}
 	if len(p) == 0 || len(p) > 32 {
-		return nil, fmt.Errorf("the script's `position` action printed %d replication positions, but must print 1 to "+
-			"32. The format is HISTORY:NUMBER, which is a timeline name and an offset in that timeline. If the "+
-			"service has no data, the script must exit with code 3 instead",
+		return nil, fmt.Errorf("the script's `position` action printed %d replication positions. It must print "+
+			"between 1 and 32, each as HISTORY:NUMBER (timeline name and offset). If the service has no data, the "+
+			"script must exit with code 3 instead",
 			len(p))
 	}
 	return p, nil

@@ -83,7 +83,7 @@ func (s *server) probeCommands(ctx context.Context, version string) (commandChec
 			continue
 		}
 		renamed[name] = isUnknownCommand(replies[i])
-		problem := fmt.Sprintf("%s. This is because %v", required.impact, explainReply(required.probe, replies[i]))
+		problem := fmt.Sprintf("%s. Cause: %v", required.impact, explainReply(required.probe, replies[i]))
 		if required.essential {
 			check.essential = append(check.essential, problem)
 		} else {

@@ -303,8 +303,8 @@ func explainReply(c command, reply any) error {
 	quoted := redis.Error(text)
 	switch {
 	case isUnknownCommand(reply):
-		return fmt.Errorf("the command %s is renamed or disabled. If it was renamed, add its new name to "+
-			"`rename_commands` in agent.yaml. The server replied: %w", c[0], quoted)
+		return fmt.Errorf("the command %s is renamed or disabled. If it is disabled, enable it. If it is renamed, "+
+			"add its new name to `rename_commands` in agent.yaml. The server replied: %w", c[0], quoted)
 	case hasCode(reply, "NOPERM"):
 		return fmt.Errorf("the agent's user may not run %s. Allow the command with ACL SETUSER. The server replied: %w",
 			c, quoted)

@@ -219,9 +219,9 @@ func (s *server) probeAddresses(ctx context.Context, st serverState, self api.En
 				err = errors.New("the connection timed out")
 			}
 			listenPort := cmp.Or(st.plainPort(), st.tlsPort())
-			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s. Check the member's "+
-				"configured address, the firewall, and the server's `bind` setting (currently %s) and listening port "+
-				"(currently %d). Details: %v",
+			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s. The server has `bind %s` and "+
+				"listens on port %d. Compare these with the member's configured address. Also check the firewall. "+
+				"Details: %v",
 				to, st.settings["bind"], listenPort, err))
 		}
 	}

@@ -220,7 +220,7 @@ func (s *server) refreshLinkCheck(ctx context.Context, st serverState) {
 		}
 		check = linkCheck{target: st.configuredSource(), at: time.Now()}
 		if err := s.diagnoseLink(ctx, st); err != nil {
-			check.problem = fmt.Sprintf("the replica cannot replicate from %s. Details: %v", st.configuredSource(), err)
+			check.problem = fmt.Sprintf("cannot replicate from %s. Cause: %v", st.configuredSource(), err)
 			if isMaxClients(err) {
 				s.disconnectPeers()
 			}
@@ -289,8 +289,8 @@ func explainHandshake(c command, reply any) error {
 		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth. "+
 			"The primary replied: %s", errorText(reply))
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("the replication user lacks permissions. In the primary's ACL, grant +psync and +replconf "+
-			"to the user that is set as masteruser. The primary replied: %s", errorText(reply))
+		return fmt.Errorf("the replication user (masteruser) lacks permissions. Grant it +psync and +replconf in the "+
+			"primary's ACL. The primary replied: %s", errorText(reply))
 	}
 	return fmt.Errorf("the primary rejects %s (%s)", c, errorText(reply))
 }

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	startAdvice = "Make the server always start as a replica. To do so, add exactly `--replicaof 127.0.0.1 0` to its " +
-		"start command (see docs/guides/redis.md)"
+	startAdvice = "The server must always start as a replica. Add exactly `--replicaof 127.0.0.1 0` to its start " +
+		"command (see docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
@@ -30,8 +30,8 @@ const (
 	listenTimeout = 15 * time.Second
 )
 
-var errStartsAsPrimary = errors.New("the server is configured to start as a primary. A restart could cause " +
-	"split-brain or erase the replica's data. " + startAdvice + ", then restart the agent")
+var errStartsAsPrimary = errors.New("the server is configured to start as a primary. That could cause split-brain or " +
+	"erase the replica's data. " + startAdvice + ". Then restart the agent")
 
 // dialLocal connects to the server on this machine, through its Unix socket if one is configured.
 func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {

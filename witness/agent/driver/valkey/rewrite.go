@@ -39,8 +39,8 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st serverState, findi
 		err = replyError(rewrite, reply)
 	}
 	if err != nil {
-		findings.addWarning("the server may fail to restart, because a full disk may have corrupted its append-only "+
-			"file. Run BGREWRITEAOF to repair the file. The agent's own attempt to run it failed: %v", err)
+		findings.addWarning("a full disk may have corrupted the append-only file, which could prevent a restart. Run "+
+			"BGREWRITEAOF to repair the file. The agent tried that command, but it failed: %v", err)
 		return
 	}
 	s.mu.Lock()

@@ -115,9 +115,8 @@ func (s *server) prepareReplica(ctx context.Context, st serverState, holder driv
 		return st, errRestarted
 	}
 	if at, _ := s.replicaPosition(st); st.isLoading() || !at.Covers(holder.Base) {
-		return st, fmt.Errorf("the replica has lost data since it was chosen for promotion. "+
-			"Its replication position (ID:offset) is now %s, but was %s. "+
-			"Check the replica's log for a restart or a resync",
+		return st, fmt.Errorf("the server has lost data since it was chosen for promotion. Check the server's log "+
+			"for a restart or a resync. Current position (ID:offset): %s. Expected position: %s",
 			at, holder.Base)
 	}
 	return st, nil

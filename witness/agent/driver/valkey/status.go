@@ -107,9 +107,9 @@ func (s *server) demoteRestartedPrimary(ctx context.Context, st serverState) (dr
 	const problem = "the server restarted as a writable primary and may have lost its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
-		return driver.Status{}, fmt.Errorf("the agent must now stop the server, because demoting it failed. The "+
-			"server restarted as a writable primary and may have lost its data, so replicas must not copy from it. "+
-			"%s. The demotion failed with: %s",
+		return driver.Status{}, fmt.Errorf("the server restarted as a writable primary and may have lost its data. "+
+			"The agent could not demote it, and must stop it so that no replica copies from it. %s. The demotion "+
+			"failed with: %s",
 			startAdvice, err.Error())
 	}
 	return driver.Status{
@@ -147,12 +147,12 @@ func (s *server) checkReplica(ctx context.Context, st serverState, r *report) er
 	if st.isWritable() { // Safety requires this repair, so it is also made in maintenance mode.
 		if err := s.control.execAll(ctx, anyRunID, setReadOnly); err != nil {
 			r.markIneligible("the replica accepts writes, and the agent could not make it read-only. Set "+
-				"`replica-read-only yes` manually, or fix this error: %v", err)
+				"`replica-read-only yes` manually. The agent's attempt failed: %v", err)
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {
-		r.addWarning("the server may report an outdated replication position after a restart. The agent records the "+
-			"position in %s, but cannot write that file",
+		r.addWarning("the agent cannot save the replication position to %s. After a restart, the server may report "+
+			"an outdated position. Check the free space and the permissions of that directory",
 			st.resolvePath(CheckpointFile))
 	}
 	s.keepWriterOpen(ctx)

@@ -113,9 +113,9 @@ func (s *server) warnOfOtherReplicas(st serverState, r *report) {
 	}
 	_, others := s.splitReplicas(st)
 	for _, other := range others {
-		r.addWarning("replication is not synchronous, because a replica outside the cluster is connected. That "+
-			"replica (%s) can acknowledge writes but cannot be promoted, so a failover could lose those writes. Add "+
-			"it to the cluster or disconnect it",
+		r.addWarning("replica %s is outside the cluster, so replication is not synchronous. That replica can "+
+			"acknowledge writes but cannot be promoted. A failover could lose those writes. Add the replica to the "+
+			"cluster or disconnect it",
 			net.JoinHostPort(other.host, fmt.Sprint(other.port)))
 	}
 }

@@ -70,8 +70,8 @@ func (c *Config) validate() error {
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
-			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. An empty name means a disabled "+
-				"command, which the agent cannot use. Specify the new name, or remove the entry", name))
+			errs = append(errs, fmt.Errorf("rename_commands: the new name of %s is empty. The agent cannot use a "+
+				"disabled command. Specify the new name, or remove the entry", name))
 		}
 	}
 	return errors.Join(errs...)

@@ -221,8 +221,8 @@ func (c *Core) handleEvent(e Event) {
 func (c *Core) checkTimeouts() {
 	switch {
 	case c.established && c.now-c.confirmedAt > c.config.Lease:
-		c.endSession(fmt.Sprintf("this node loses the quorum device's vote, because its session with the witnesses "+
-			"has expired. No witness has confirmed the session for %v (--grace-period)", c.config.Lease))
+		c.endSession(fmt.Sprintf("this node gives up the quorum device's vote, because its session has expired. No "+
+			"witness has confirmed the session for %v (--grace-period)", c.config.Lease))
 	case c.now-c.local.lastMessageAt > c.idleTimeout():
 		c.endSession("corosync-qdevice sent no message within the heartbeat timeout")
 	}

@@ -153,9 +153,9 @@ func (c *Core) handleLinkFailure(l *link, reason string) {
 	// up, and may give it to another partition at once. This node must therefore stop using the
 	// vote.
 	if l.state == linkLive && c.established && !c.voteReserved {
-		c.endSession(fmt.Sprintf("this node gives up the quorum device's vote. It lost the connection to witness "+
-			"%s, which may already have given the vote to another partition. "+
-			"Connection error: %s", c.witnessName(l.witness), reason))
+		c.endSession(fmt.Sprintf("this node gives up the quorum device's vote. It lost the connection to witness %s. "+
+			"That witness may already have given the vote to another partition. Connection error: "+
+			"%s", c.witnessName(l.witness), reason))
 		return
 	}
 	// Log each reason only once, because the attempt is repeated every half second.
@@ -227,9 +227,9 @@ func (c *Core) handleInitReply(l *link, m wire.InitReply) {
 	// The option is checked for each witness, because witnesses can differ during an upgrade.
 	c.voteReserved = slices.Contains(m.Options, wire.OptHold)
 	if !c.voteReserved {
-		c.logWarning("this node will lose the quorum device's vote if witness %s fails. That witness cannot keep "+
-			"the vote reserved while this node reconnects to another witness. Check that it runs the same Quorate "+
-			"version as the agent",
+		c.logWarning("witness %s cannot keep the quorum device's vote reserved while this node reconnects. If that "+
+			"witness fails, this node will lose the vote. Check that the witness and the agent run the same Quorate "+
+			"version",
 			c.witnessName(l.witness))
 	}
 	c.logInfo("established a quorum device session with witness %s", c.witnessName(l.witness))

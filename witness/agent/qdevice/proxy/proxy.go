@@ -48,9 +48,8 @@ func (p *Proxy) Open() error {
 	}
 	if p.Cluster == "" {
 		problems = append(problems,
-			errors.New("the cluster name is missing. With TLS, "+
-				"the proxy reads the name from the common name (CN) of its client certificate. "+
-				"With --plaintext, specify --cluster"))
+			errors.New("the cluster name is missing. With --plaintext, specify --cluster. With TLS, use a client "+
+				"certificate whose common name (CN) is the cluster name"))
 	}
 	if p.Lease < MinLease || p.Lease > MaxLease {
 		problems = append(problems,

@@ -64,9 +64,9 @@ func (i *Injector) prepareFault(ctx context.Context, request *api.TaskFault) (f 
 	isDurationValid := request.Seconds >= 1 && request.Seconds <= api.MaxFaultDuration.Seconds()
 	isDelayValid := request.DelaySeconds >= 0 && request.DelaySeconds <= api.MaxFaultDelay.Seconds()
 	if !isDurationValid || !isDelayValid {
-		return f, fmt.Errorf("the drill's network fault was not applied, because it exceeds the agent's limits. "+
-			"A fault must last between 1s and %s, and can add a delay of at most %s",
-			api.MaxFaultDuration, api.MaxFaultDelay)
+		return f, fmt.Errorf("the drill's network fault was not applied, because its duration or delay is out of "+
+			"range. The duration must be between 1 and %g seconds, and the delay at most %s",
+			api.MaxFaultDuration.Seconds(), api.MaxFaultDelay)
 	}
 	f.duration = time.Duration(request.Seconds * float64(time.Second))
 	f.delay = time.Duration(request.DelaySeconds * float64(time.Second)).Round(time.Microsecond)
@@ -129,11 +129,11 @@ func (i *Injector) endFault(ctx context.Context, task api.Task) (string, error) 
 	}
 	responding := len(measureTargets(ctx, f.targets, baselineTimeout))
 	if responding == 0 {
-		return "", errors.New("the network is still cut off. The simulated fault was removed, but neither the " +
-			"witnesses nor the other members respond. Check the network and the firewall of this host")
+		return "", errors.New("the simulated fault was removed, but the network is still cut off. No witness or " +
+			"other member responds. Check the network and the firewall of this host")
 	}
-	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can now reach %d of the %d witness "+
-		"and member addresses",
+	text := fmt.Sprintf("the simulated network fault on %s is removed. The host can now reach %d of %d addresses "+
+		"(witnesses and other members)",
 		i.Host, responding, len(f.targets))
 	if queue != nil {
 		text += ". The agent delayed " + textutil.FormatCount(queue.released.Load(), "packet")

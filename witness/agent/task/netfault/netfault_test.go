@@ -46,9 +46,9 @@ func TestUnsafeFaultsAreRefused(t *testing.T) {
 		fault   api.TaskFault
 		want    string
 	}{
-		{remote, api.TaskFault{}, "exceeds the agent's limits"},
-		{remote, api.TaskFault{Seconds: 3601}, "exceeds the agent's limits"},
-		{remote, api.TaskFault{Seconds: 10, DelaySeconds: 6}, "exceeds the agent's limits"},
+		{remote, api.TaskFault{}, "or delay is out of range"},
+		{remote, api.TaskFault{Seconds: 3601}, "or delay is out of range"},
+		{remote, api.TaskFault{Seconds: 10, DelaySeconds: 6}, "or delay is out of range"},
 		{"https://127.0.0.2:8080", api.TaskFault{Seconds: 10}, "a witness (127.0.0.2) runs on this host"},
 		{
 			remote,

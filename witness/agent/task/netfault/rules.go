@@ -162,12 +162,12 @@ func sendToQueue() []expr.Any {
 func checkRulesPresent() error {
 	tables, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet)
 	if err != nil {
-		return fmt.Errorf("the simulated network fault may have ended early. The agent could not check whether the "+
-			"drill's nftables rules were still in place. Cause: %w", err)
+		return fmt.Errorf("the agent cannot check that the drill's nftables rules are still in place. The simulated "+
+			"fault may have ended early. Cause: %w", err)
 	}
 	if !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == tableName }) {
-		return errors.New("the simulated fault may have ended early. Another program deleted the drill's " +
-			"nftables table. Do not reload the firewall during a drill")
+		return errors.New("another program deleted the drill's nftables table. The simulated fault may have ended " +
+			"early. Do not reload the firewall during a drill")
 	}
 	return nil
 }

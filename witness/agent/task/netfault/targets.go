@@ -85,9 +85,9 @@ func checkAllRemote(targets []target) error {
 			return ok && network.IP.Equal(t.address.Addr().AsSlice())
 		}
 		if t.address.Addr().IsLoopback() || slices.ContainsFunc(local, isTarget) {
-			return fmt.Errorf("the network fault was not applied. It would cut off or delay %s, which runs on this "+
-				"host. For the drill, choose a member that does not share its host with a witness or "+
-				"another member", t)
+			return fmt.Errorf("the network fault was not applied, because %s runs on this host and would be "+
+				"affected. For the drill, choose a member that does not share its host with a witness or another "+
+				"member", t)
 		}
 	}
 	return nil

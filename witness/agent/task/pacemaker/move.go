@@ -108,10 +108,10 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("the step must move the resources to the member %s, but this host's Pacemaker node "+
-			"(%s) is not that member. Check that the member's `node_id` in the Quorate configuration is its "+
-			"corosync node ID. Also check `host` in this host's agent.yaml",
-			task.Target.Member, move.localNode)
+		return move, fmt.Errorf("the Pacemaker node %s does not match the step's target, member %s. Check that the "+
+			"member's `node_id` in the Quorate configuration equals its corosync node ID. Also check `host` in this "+
+			"host's agent.yaml",
+			move.localNode, task.Target.Member)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err
@@ -141,8 +141,8 @@ func (c *Config) ClearConstraints(ctx context.Context) error {
 	}
 	// Exit code 105 (CRM_EX_NOSUCH) means that no such constraint exists.
 	if err != nil && hook.ExitCode(err) != 105 {
-		return fmt.Errorf("the temporary Pacemaker constraints for the move were not removed. Their IDs start with "+
-			"%s. You can leave them, because they expire after the step's timeout. Cause: %w",
+		return fmt.Errorf("the temporary Pacemaker constraints (%s*) were not removed. You can leave them, because "+
+			"they expire after the step's timeout. Details: %w",
 			constraintIDPrefix, err)
 	}
 	return nil
@@ -184,9 +184,9 @@ func (c *Config) simulateMove(
 			return err
 		}
 		if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
-			return fmt.Errorf("a simulation shows that Pacemaker would not run %s on %s. Run `crm_mon -1A "+
-				"--include=bans`, and look for standby or maintenance mode, bans, failures and missing promotion "+
-				"scores. Run `cibadmin -Q -o constraints` to check the constraints",
+			return fmt.Errorf("a simulation shows that Pacemaker would not run %s on node %s. Look for standby mode, "+
+				"maintenance mode, bans, failed actions or missing promotion scores in `crm_mon -1A --include=bans`. "+
+				"Check the constraints with `cibadmin -Q -o constraints`",
 				strings.Join(misplaced, ", "), localNode)
 		}
 		// Resource agents set promotion scores while they promote. Only the real move can therefore
@@ -208,8 +208,8 @@ func (c *Config) checkResourcesStay(ctx context.Context, cib, localNode string) 
 	}
 	if misplaced := c.resourcesNotOn(sim.after, localNode); len(misplaced) > 0 {
 		//nolint:staticcheck // The message starts with a proper name.
-		return fmt.Errorf("Pacemaker would not keep %s on %s after the move. It prefers another node. Set "+
-			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)",
+		return fmt.Errorf("Pacemaker would not keep %s on node %s after the move, because it prefers another node. "+
+			"Set resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)",
 			strings.Join(misplaced, ", "), localNode)
 	}
 	return nil
@@ -245,8 +245,8 @@ func (c *Config) waitForResources(ctx context.Context, localNode string) (string
 			return cib, nil
 		}
 		if len(notPlannedHere) > 0 && !c.hasPendingChanges(sim) {
-			return "", fmt.Errorf("the move is incomplete. Pacemaker failed to start %s on %s. Run `crm_mon -1` to "+
-				"see the failures and where the resources run now",
+			return "", fmt.Errorf("the move is incomplete. Pacemaker failed to start %s on node %s. Run `crm_mon -1` "+
+				"to see the failures and where the resources run now",
 				strings.Join(notPlannedHere, ", "), localNode)
 		}
 	}

@@ -79,10 +79,10 @@ func (c *Config) checkWALChain(
 		finding.Verdict = api.VerdictNo
 		count := textutil.FormatCount(len(missing), "segment")
 		examples := textutil.JoinFirst(missing, 3)
-		finding.Text = fmt.Sprintf("the WAL archive has a gap. %s after the backup %s %s missing (%s). "+
-			"A restore of that backup would stop at the gap without an error, and the restored database would lack "+
-			"all later changes",
-			count, b.Label, textutil.IsOrAre(len(missing)), examples)
+		finding.Text = fmt.Sprintf("the WAL archive has a gap. %s %s missing (%s). The gap comes after the backup "+
+			"%s. A restore of that backup would stop at the gap without an error, and the restored database would "+
+			"lack all later changes",
+			count, textutil.IsOrAre(len(missing)), examples, b.Label)
 	}
 	return finding, lastSegment, nil
 }

@@ -99,10 +99,10 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	})
 	existedBefore := func(name string) bool { return slices.Contains(before.histories, name) }
 	if fresh := slices.DeleteFunc(after.histories, existedBefore); len(fresh) > 0 {
-		text := fmt.Sprintf("a new timeline appeared in the WAL archive during the restore test. Its history file "+
-			"is %s. If production had a failover or switchover during the test, keep the file. If production had "+
-			"neither, the test probably wrote the file, and standbys could follow the wrong timeline. In that case, "+
-			"remove the file from %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
+		text := fmt.Sprintf("a new timeline appeared in the WAL archive during the restore test. Did production fail "+
+			"over or switch over during the test? If so, keep the timeline's history file, %s. If not, the test "+
+			"probably wrote that file. Then remove it from %s before a standby restarts, or the standby could follow "+
+			"the wrong timeline", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{
 			Rule:    "restore.archive",
 			Verdict: api.VerdictNo,
@@ -161,9 +161,9 @@ func (c *Config) restoreAndVerify(
 // if the copy may still be running.
 func (c *Config) CleanUp(ctx context.Context) error {
 	if running, err := c.isCopyRunning(ctx); err != nil {
-		return fmt.Errorf("the restore test did not remove its copy of the database, which may still be running. "+
-			"Stop any PostgreSQL server that runs in %s, and then remove that directory. The agent could not check "+
-			"for such a server: %w", c.scratchPath("data"), err)
+		return fmt.Errorf("the restored copy was not removed, because the agent cannot tell if it is running. Stop "+
+			"any PostgreSQL server that runs in %s, and then remove that directory. Cause: "+
+			"%w", c.scratchPath("data"), err)
 	} else if running {
 		version, _ := os.ReadFile(c.scratchPath("data/PG_VERSION"))
 		pgCtl := c.programPath(strings.TrimSpace(string(version)), "pg_ctl")

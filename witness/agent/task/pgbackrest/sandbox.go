@@ -68,9 +68,8 @@ func (c *Config) isCopyRunning(ctx context.Context) (bool, error) {
 func (c *Config) checkAllWALReplayed(ctx context.Context, b *backup, lastSegment string) error {
 	files, _ := filepath.Glob(c.scratchPath("data/pg_wal/*.history"))
 	if len(files) == 0 {
-		return fmt.Errorf("cannot verify that the restored copy of backup %s replayed all WAL. "+
-			"The copy has no timeline "+
-			"history file, which would show where the recovery ended", b.Label)
+		return fmt.Errorf("cannot verify that the restore test replayed all WAL. The copy restored from backup %s "+
+			"has no timeline history file to show where the recovery ended", b.Label)
 	}
 	history, err := c.runAsUser(ctx, "cat", files[len(files)-1])
 	if err != nil {
@@ -80,8 +79,9 @@ func (c *Config) checkAllWALReplayed(ctx context.Context, b *backup, lastSegment
 	// segment that it replayed.
 	end := b.lastParentSegment(history)
 	if end[:8] < lastSegment[:8] || end[8:] < lastSegment[8:] {
-		return fmt.Errorf("WAL replay for the restored backup %s stopped early. It ended in WAL segment %s, but the "+
-			"archive continues to %s. Run `pgbackrest verify`, and take a new full backup", b.Label, end, lastSegment)
+		return fmt.Errorf("WAL replay stopped early in the restore test of backup %s. It ended in WAL segment %s, "+
+			"but the archive continues to %s. Run `pgbackrest verify`, and take a new full "+
+			"backup", b.Label, end, lastSegment)
 	}
 	return nil
 }

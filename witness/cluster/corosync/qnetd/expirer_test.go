@@ -179,7 +179,7 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 			t.Errorf("alert after 29 s: %s", why)
 		}
 		time.Sleep(5 * time.Second)
-		if why := v.log.quorumState().NoVoteReason; why != "n1 is not connected" {
+		if why := v.log.quorumState().NoVoteReason; why != "n1 is not connected to the witnesses" {
 			t.Errorf("got the reason %q, want that n1 is not connected", why)
 		}
 		v.mustPropose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{

@@ -81,8 +81,9 @@ func (b *Ballot) checkStable() error {
 			// Nodes report a new ring one after the other. A decision between these reports would
 			// let a partition compete with its own previous membership.
 			if client.Ring != other.Ring || !isSubset(client.Members, other.Members) {
-				return fmt.Errorf("the membership is still changing. Nodes %d and %d disagree about their partition. "+
-					"The first reports corosync ring %s (nodes %s), and the second reports ring %s (nodes %s)",
+				return fmt.Errorf("the membership is still changing. Nodes %[1]d and %[2]d disagree about their "+
+					"partition. Node %[1]d sees members {%[4]s} in corosync ring %[3]s. "+
+					"Node %[2]d sees members {%[6]s} in ring %[5]s",
 					client.ID, other.ID, client.Ring, formatNodeIDs(client.Members), other.Ring, formatNodeIDs(
 						other.Members,
 					))
@@ -122,7 +123,10 @@ func (b *Ballot) partitionScore(i int) (score, active int) {
 func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	client := &b.Clients[i]
 	size, half := len(client.Members), len(client.ConfigNodes)/2
-	part := "the partition with node IDs " + formatNodeIDs(client.Members)
+	part := "the partition of nodes " + formatNodeIDs(client.Members)
+	if size == 1 {
+		part = "the partition of node " + formatNodeIDs(client.Members)
+	}
 	// A minority gets no vote even if no other partition is connected, because the majority may
 	// keep running without the quorum device.
 	if len(client.ConfigNodes)%2 == 1 || size != half {
@@ -141,8 +145,7 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 			part, score, bestScore)
 	case active != bestActive:
 		return active > bestActive, "vote.active", fmt.Sprintf("%s has exactly half of the nodes. The half with more "+
-			"nodes connected to the quorum device wins. The number of connected nodes is %d in this half and %d in "+
-			"the other half",
+			"nodes connected to the quorum device wins. This half has %d connected, and the other half has %d",
 			part, active, bestActive)
 	}
 	// With keep_active_partition, services stay where they run, instead of moving to the tie
@@ -153,7 +156,8 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 		bestWasSelected := slices.Contains(b.Selected, b.Clients[best].ID)
 		if wasSelected != bestWasSelected {
 			return wasSelected, "vote.keep-active", fmt.Sprintf(
-				"%s is tied with the other half of the cluster. The half that already has the vote (nodes %s) keeps it",
+				"%s is tied with the other half of the cluster. The vote stays with the half that already has it "+
+					"(node IDs: %s)",
 				part, formatNodeIDs(b.Selected),
 			)
 		}

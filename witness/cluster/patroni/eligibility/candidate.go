@@ -19,7 +19,7 @@ func (c *Cluster) CheckEligible(m *Member) error {
 	case excluded:
 		return errors.New("it is tagged " + tag)
 	case !m.Running():
-		return errors.New("its state is " + m.State)
+		return fmt.Errorf("its state is %q", m.State)
 	case c.Settings.Failsafe && len(c.Failsafe) > 0 && !c.Failsafe[m.Name]:
 		return errors.New("it is not listed in Patroni's /failsafe key yet")
 	}
@@ -67,7 +67,7 @@ func (c *Cluster) CheckSwitchoverEligible(m *Member) error {
 func (c *Cluster) CheckRejoined(m *Member) error {
 	switch {
 	case !m.Running():
-		return errors.New("its state is " + m.State)
+		return fmt.Errorf("its state is %q", m.State)
 	case m.Role != "replica":
 		return errors.New("its role is " + m.Role)
 	}
@@ -189,9 +189,9 @@ func (c *Cluster) checkQuorum(m *Member) error {
 	if len(c.Sync.Standbys) == 0 {
 		return errNoSynchronousStandby
 	}
-	return fmt.Errorf("it might be missing commits. With quorum commit, Patroni must first compare WAL positions "+
-		"with enough of the synchronous standbys (%[1]s), and it needs %[2]d more. "+
-		"A standby counts only if it is running and has no tag that prevents its promotion",
+	return fmt.Errorf("it might be missing commits. Too few of the synchronous standbys (%[1]s) are available to "+
+		"compare WAL positions. Quorum commit needs %[2]d more of them to be running, without a tag such as "+
+		"nofailover",
 		strings.Join(c.Sync.Standbys, " and "), c.Sync.Quorum-votes)
 }
 

@@ -133,10 +133,10 @@ function listSiteSteps({ site, clusters, clusters_total: total }) {
   const mayHaveFormerPrimary = failedOver.length > 0 || total > clusters.length
   return [
     unconfirmed.length > 0 &&
-      `To rule out split-brain, have someone at ${site} block client connections to each unfenced former primary (${unconfirmed.join(', ')}) until it has rejoined as a replica.`,
+      `An unfenced former primary (${unconfirmed.join(', ')}) could cause split-brain. Have someone at site ${site} block client connections to each one until it has rejoined as a replica.`,
     mayHaveFormerPrimary &&
       'If you need the unreplicated writes, have someone at the site copy the data of each former primary. Those writes can be discarded when the host rejoins.',
-    `Restore the power or the network of ${site}.`,
+    `Restore the power or the network of site ${site}.`,
     'Check this page again. If a host does not rejoin, the page shows the next steps.',
   ]
     .filter(Boolean)
@@ -263,7 +263,7 @@ function quorumAdvice() {
   const names = missing.length ? missing.join(' and ') : 'the other witnesses'
   return {
     title: `Witness ${store.meta.node} has lost the quorum`,
-    impact: `If ${names} ${missing.length === 1 ? 'is' : 'are'} down, no cluster can fail over, and primaries without failsafe mode can stop accepting writes. If only this witness is cut off, the others continue without it.`,
+    impact: `Either ${names} ${missing.length === 1 ? 'is' : 'are'} down, or this witness is cut off. In the first case, no cluster can fail over, and primaries without failsafe mode can stop accepting writes. If only this witness is cut off, the others continue without it.`,
     steps: [],
     text: 'Open the web UI of another witness to find out which case applies. If none responds, start the witnesses that are down, or repair the network between them. Do not promote a replica manually.',
   }

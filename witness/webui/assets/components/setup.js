@@ -17,7 +17,7 @@ const products = {
   patroni: {
     name: 'PostgreSQL (Patroni)',
     guide: 'patroni.md',
-    text: 'Copy patroni.yml from each member, and pass the files to this command. It writes a script that makes each member use the witnesses as its DCS, in place of etcd.',
+    text: 'Copy patroni.yml from each member (db1.yml and db2.yml below). The command reads these files and writes a script. That script points Patroni at the witnesses instead of etcd.',
     command: `witnessctl cluster adopt db1.yml db2.yml ${sites} --site-failover sync ${bmcs}`,
   },
   mariadb: {
