@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/agent/driver/ctdb"
 )
 
@@ -97,10 +98,10 @@ Exit codes:
 
 func printCTDBFindings(c *cobra.Command, findings ctdb.Findings) {
 	for _, text := range findings.Errors {
-		fmt.Fprintln(c.OutOrStdout(), "error:", escape.Line(text))
+		fmt.Fprintln(c.OutOrStdout(), usererror.Wrap("error: "+escape.Line(text)))
 	}
 	for _, text := range findings.Warnings {
-		fmt.Fprintln(c.OutOrStdout(), "warning:", escape.Line(text))
+		fmt.Fprintln(c.OutOrStdout(), usererror.Wrap("warning: "+escape.Line(text)))
 	}
 	fmt.Fprintf(c.OutOrStdout(), "Errors: %d. Warnings: %d.\n", len(findings.Errors), len(findings.Warnings))
 }

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/driver/galera"
 )
@@ -48,14 +50,14 @@ Exit codes:
 					text += result.Lease + ": no unsafe setting was found on this node\n"
 				}
 				for _, problem := range result.Problems {
-					text += result.Lease + ": " + problem + "\n"
+					text += result.Lease + ": " + escape.Line(problem) + "\n"
 					err = &exitError{code: ExitCheckFailed}
 				}
 			}
 			if output == "json" {
 				return errors.Join(err, json.NewEncoder(c.OutOrStdout()).Encode(results))
 			}
-			fmt.Fprint(c.OutOrStdout(), text)
+			fmt.Fprint(c.OutOrStdout(), usererror.WrapSummaries(text))
 			return err
 		},
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/vip"
 )
@@ -110,7 +111,7 @@ func checkLeasesHeld(c *cobra.Command, dir string, leases []string, output strin
 		} else if state.HoldsLease {
 			line := fmt.Sprintf("member %s holds the lease %s in epoch %d for at least another %.1f s",
 				state.Member, name, state.Epoch, left.Seconds())
-			fmt.Fprintln(c.OutOrStdout(), escape.Line(line))
+			fmt.Fprintln(c.OutOrStdout(), usererror.Wrap(escape.Line(line)))
 		}
 	}
 	if len(notHeld) > 0 {
@@ -126,7 +127,8 @@ func checkVirtualIPsHeld(c *cobra.Command, dir string, clusters []string, output
 	all, err := vip.ReadStatus(dir)
 	if err != nil {
 		// The error is printed here, because it does not affect the result of a check for a lease.
-		fmt.Fprintln(c.ErrOrStderr(), escape.Line("cannot read the state of the virtual IPs: "+err.Error()))
+		line := "cannot read the state of the virtual IPs: " + err.Error()
+		fmt.Fprintln(c.ErrOrStderr(), usererror.Wrap(escape.Line(line)))
 		return &exitError{code: ExitError}
 	}
 	if len(all) == 0 {
@@ -158,7 +160,7 @@ func printVirtualIP(c *cobra.Command, status vip.Status, output string) {
 		verb = "does not have"
 	}
 	line := fmt.Sprintf("this host %s the virtual IP %s of cluster %s", verb, status.Address, status.Cluster)
-	fmt.Fprintln(c.OutOrStdout(), escape.Line(line))
+	fmt.Fprintln(c.OutOrStdout(), usererror.Wrap(escape.Line(line)))
 	if status.Message != "" {
 		fmt.Fprintln(c.OutOrStdout(), "  Problem:", escape.Line(status.Message))
 	}

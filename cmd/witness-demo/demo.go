@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 )
@@ -84,7 +85,9 @@ func Run(ctx context.Context, opts Options) error {
 // option with which a [blackhole] silences them.
 func usePlainTCP() error { return os.Setenv("GODEBUG", os.Getenv("GODEBUG")+",multipathtcp=0") }
 
-func (d *demo) printLine(format string, args ...any) { fmt.Fprintf(d.opts.Out, format+"\n", args...) }
+func (d *demo) printLine(format string, args ...any) {
+	fmt.Fprintln(d.opts.Out, usererror.WrapSummaries(fmt.Sprintf(format, args...)))
+}
 
 // runScenario starts the witnesses and the clusters, tests fencing, and then runs the site failure.
 func (d *demo) runScenario(ctx context.Context, g *errgroup.Group) error {

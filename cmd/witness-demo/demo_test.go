@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/internal/usererror"
@@ -42,6 +43,11 @@ func TestDemo(t *testing.T) {
 		t.Fatalf("%v\n%s\nlog of w1:\n%s", err, out.String(), logs.String())
 	}
 	checkPicture(t, out.String())
+	for line := range strings.SplitSeq(out.String(), "\n") {
+		if utf8.RuneCountInString(line) > usererror.Width {
+			t.Errorf("this line is longer than %d characters: %s", usererror.Width, line)
+		}
+	}
 	if testing.Verbose() {
 		_, _ = os.Stdout.Write(out.Bytes())
 	}

@@ -42,7 +42,7 @@ func (d *demo) failSite(ctx context.Context) error {
 	defer stopLocal()
 	tried := make(chan int, 1)
 	go func() { tried <- d.clients.runLocal(local, old.member) }()
-	d.printAt(0, "site1 loses its network, which isolates pg1, its BMC and one witness. pg1 still runs as primary.")
+	d.printAt(0, "site1 loses its network, isolating pg1, its BMC and a witness. pg1 still runs as primary.")
 
 	for next.member.isHeld.Load() && ctx.Err() == nil {
 		retry.Sleep(ctx, 50*time.Millisecond)
@@ -125,8 +125,7 @@ func (d *demo) printTimeline(run *api.Transition, cut time.Time, evidence api.Ev
 		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
 		{
 			"released",
-			fmt.Sprintf("pg1 cannot be powered off. Failover is safe anyway: pg1 cannot commit without pg2 "+
-				"(%s).", evidence),
+			fmt.Sprintf("Fencing is impossible. Failover is safe: pg1 cannot commit without pg2 (%s).", evidence),
 		},
 		{"promoted", "pg2 is promoted."},
 	} {

@@ -65,7 +65,7 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 	case d.lastSystem.uuid == "" && d.lastSystem.serial == "" && d.lastSystem.power != "On":
 		return []string{
 			problem + ". The machine reports no UUID or serial number while it is off. Run `witnessctl fence test` " +
-				"again when the machine is on. The test then suggests a value for `uuid` or `serial`",
+				"again when the machine is on. The test may then suggest a value for `uuid` or `serial`",
 		}
 	case len(suggestions) > 0:
 		return []string{

@@ -27,6 +27,9 @@ const indent = "  "
 // a line number. Each entry is a summary of its own.
 var fileErrorPattern = regexp.MustCompile(`^ +\S+:\d+: `)
 
+// promptPattern matches text that starts with a shell prompt, as a suggested command does.
+var promptPattern = regexp.MustCompile(`^ *[a-zA-Z0-9._-]*\$ `)
+
 // Print writes the name of a program and an error, with terminal control characters replaced.
 func Print(w io.Writer, program string, err error) {
 	prefix := program + ": "
@@ -100,8 +103,8 @@ func Split(text string, used int) []string {
 	var lines []string
 	for more := true; more; used = len(indent) {
 		var sentence string
-		sentence, text, more = cutAfter(text, ". ", endsSentence)
-		summary, detail, hasColon := cutAfter(sentence, ": ", isPhrase)
+		sentence, text, more = cutAfter(text, ". ", exceptBeforePrompt(endsSentence))
+		summary, detail, hasColon := cutAfter(sentence, ": ", exceptBeforePrompt(isPhrase))
 		if hasColon && !fitsWidth(sentence, used) {
 			lines = append(lines, summary, detail)
 		} else {
@@ -109,6 +112,12 @@ func Split(text string, used int) []string {
 		}
 	}
 	return lines
+}
+
+// exceptBeforePrompt restricts accept so that no line starts with a shell prompt. Text from a
+// database host could otherwise look like a command to run.
+func exceptBeforePrompt(accept func(before, after string) bool) func(before, after string) bool {
+	return func(before, after string) bool { return accept(before, after) && !promptPattern.MatchString(after) }
 }
 
 // Unfold joins the indented lines that [Print] wrote, for places that show an error as one

@@ -38,6 +38,27 @@ func TestWrapSummariesKeepsDetailsAndTables(t *testing.T) {
 	}
 }
 
+func TestPrintStartsNoLineWithAPrompt(t *testing.T) {
+	long := strings.Repeat("x", Width)
+	for _, message := range []string{"db1 is down. db1$ reboot", "db1 says: $ reboot " + long, long + " db1$ reboot"} {
+		var printed strings.Builder
+		Print(&printed, "witnessctl", errors.New(message))
+		if slices.ContainsFunc(strings.Split(printed.String(), "\n"), promptPattern.MatchString) {
+			t.Errorf("a line looks like a command:\n%s", &printed)
+		}
+	}
+}
+
+func TestBreakEndsWithoutRoom(t *testing.T) {
+	for _, text := range []string{"", " ", "ü", "ü  ü ", "` ü ü", "\xff \xff. ü"} {
+		for width := -1; width < 6; width++ {
+			if got := strings.Join(Break(text, width, Width), "\n  "); Unwrap(got) != text {
+				t.Errorf("Break(%q, %d) returned %q", text, width, got)
+			}
+		}
+	}
+}
+
 const testCommand = "`witnessctl fence confirm-off db1 --reason TEXT`"
 
 // randomMessage returns one line with long names, punctuation, quotes and commands.

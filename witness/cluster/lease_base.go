@@ -119,8 +119,8 @@ func (LeaseBase) CheckFenceNeeded(*Cluster, string) error { return nil }
 func (LeaseBase) EvaluatePowerOff(q *RequestEvaluator, c *Cluster, member string) bool {
 	host := q.Request.Host
 	isLivePrimary := c.Primary == member && c.PendingFence == nil
-	text := fmt.Sprintf("host %s does not run the active primary of %[3]s. Member %[2]s is a replica or has lost its "+
-		"lease", host, member, c.Name)
+	text := fmt.Sprintf("host %s runs no primary of %[3]s that has a valid lease. Member %[2]s is a replica or has "+
+		"lost its lease", host, member, c.Name)
 	if isLivePrimary {
 		text = fmt.Sprintf("powering off %[1]s would cause an outage. "+
 			"It runs %[2]s, which is the primary of %[3]s and has a valid lease", host, member, c.Name)

@@ -21,9 +21,9 @@ import (
 // applies all entries before it starts, and has buffer space for only some of them.
 
 var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log " +
-	"entries. They may have been restored from snapshots. This witness saved the lost changes in lost-*.jsonl in its " +
-	"data directory. Restart it, so that it discards those changes too and rejoins the others. Then read the file, " +
-	"and redo the changes that you still need")
+	"entries. Those witnesses may have been restored from snapshots. This witness saved the lost changes in " +
+	"lost-*.jsonl in its data directory. Restart it, so that it discards those changes too and rejoins the others. " +
+	"Then read the file, and redo the changes that you still need")
 
 // withCommitIndex returns the entries of one write, with the current commit index stored in the
 // Extensions field of the last entry.

@@ -142,7 +142,7 @@ func runHandler(ctx context.Context, from, method string, req []byte, handler Ha
 	if handler == nil {
 		return statusError, encodeError(&entry.Error{
 			Code: entry.CodeInternal,
-			Msg: fmt.Sprintf("the witnesses run different Quorate versions. One of them does not support the "+
+			Msg: fmt.Sprintf("the witnesses may run different Quorate versions. One of them does not support the "+
 				"internal call %q. Run the same Quorate version on all witnesses", method),
 		})
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/backup"
 	"github.com/quorate/quorate/witness/consensus"
@@ -40,7 +41,8 @@ func newRestoreEntry(s *witness.State, index uint64, now time.Time, cmd witness.
 // serials are now based, so that the operator can notice a wrong clock. subject begins the first
 // sentence.
 func printRestoreNotice(w io.Writer, subject string, s *witness.State) {
-	fmt.Fprintf(w, "%s belongs to a new witness cluster (ID %016x).\n", subject, s.ClusterID)
+	summary := fmt.Sprintf("%s belongs to a new witness cluster (ID %016x).", subject, s.ClusterID)
+	fmt.Fprintln(w, usererror.Wrap(summary))
 	fmt.Fprintf(w,
 		"Check that this is the current time: %s.\n"+
 			"Epochs (promotion counters), etcd revisions and DNS serials are now based on\n"+
@@ -89,7 +91,8 @@ func Restore(
 	if err := issueRestoredIdentity(cfg, certDir, state, content.DataKeys); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "Restored the backup taken at %[2]s (state hash %[1]s).\n", archive.StateHash, takenAt)
+	summary := fmt.Sprintf("Restored the backup taken at %s (state hash %s).", takenAt, archive.StateHash)
+	fmt.Fprintln(w, usererror.Wrap(summary))
 	printRestoreNotice(w, "This witness", state)
 	addWitnessesHint := "Add the other witnesses with `witnessctl witness invite`. " +
 		"Give each a name that no witness has used before."
@@ -97,7 +100,7 @@ func Restore(
 		addWitnessesHint = "Start each additional witness with `join: true` and an empty data directory. " +
 			"Then add it with `witnessctl witness add NAME ADDRESS`."
 	}
-	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+addWitnessesHint)
+	fmt.Fprintln(w, "Next steps: Start witnessd on this machine.\n  "+addWitnessesHint)
 	return nil
 }
 
@@ -165,7 +168,7 @@ func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by st
 		return err
 	}
 	printRestoreNotice(w, cfg.Name+" is now the only witness, and", s)
-	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+
+	fmt.Fprintln(w, "Next steps: Start witnessd on this machine.\n  "+
 		"Add new witnesses under names that were never used. Then run `witnessctl secrets rotate`.")
 	return nil
 }

@@ -314,8 +314,8 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		case v.Now.Sub(sig.At) > signalMaxAge:
 		case sig.Kind == SignalRejected:
 			rejections = append(rejections,
-				fmt.Sprintf("Witness %s rejected requests from the host (%s). That can make a healthy host appear "+
-					"down", sig.Witness, sig.Detail))
+				fmt.Sprintf("Witness %s did not serve requests from the host (%s). "+
+					"That can make a healthy host appear down", sig.Witness, sig.Detail))
 		case sig.Kind == SignalOverloaded:
 			overloads = append(overloads, fmt.Sprintf("Witness %s was overloaded (%s)", sig.Witness, sig.Detail))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })

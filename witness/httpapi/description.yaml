@@ -451,9 +451,8 @@ descriptions:
     set this field if the power-off is meant to trigger a failover. It identifies the primary to replace. The host must
     run this primary and no other, and a replica must be eligible for promotion. Otherwise, the request is refused
   api.FenceRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. Requests for the same cluster count as one request if
-    they have the same key, even if they come from different clients. Only the last 500 requests are checked for this
-    key
+    an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
+    A different request with the same key is refused. Only the last 500 requests are checked for this key
   api.FenceRequest.Requester: >-
     the cluster node that asks for the fencing, as a host name, an address or a member name. A service account sets this
     field when it acts for a node. The request is refused if that node is on the losing side of a network partition
@@ -573,9 +572,8 @@ descriptions:
     the name of the user who approves or denies the step. For an authenticated caller, the account name is recorded
     instead. Users cannot approve a step of a plan that they started
   api.SwitchoverRequest.IdempotencyKey: >-
-    an idempotency key, which makes the request safe to retry. Requests for the same cluster count as one request if
-    they have the same key, even if they come from different clients. Only the last 500 requests are checked for this
-    key
+    an idempotency key, which makes the request safe to retry. The key must be unique among all clients of the cluster.
+    A different request with the same key is refused. Only the last 500 requests are checked for this key
   api.SwitchoverRequest.Timeout: >-
     cancel the request if it has not started within this time; the default is 30s and the maximum is 24h
   api.ZoneKey.Signs: >-

@@ -87,7 +87,7 @@ var changeEffects = map[string]string{
 		"`ttl` until it registers with the witnesses again, for example when its agent restarts",
 	"clusters.grace_period": "after its lease expires, a primary has this long to step down before it is fenced",
 	"clusters.self_fencing": "this setting controls how a failed primary stops itself. The default, `watchdog`, " +
-		"requires a hardware watchdog. The value `software` relies on witness-agent alone, which risks split-brain. " +
+		"requires a hardware watchdog. The value `software` relies only on the agent, which risks split-brain. " +
 		"With `fencing: self`, a member must meet this requirement to be promoted",
 	"clusters.preferred_site": "members at this site are preferred when a new primary is chosen",
 	"clusters.colocation_group": "the primaries of all clusters in the same colocation group are kept on the " +

@@ -64,7 +64,7 @@ func (h *pairHost) callAgent(ctx context.Context, step pairproto.Step) (*pairpro
 		errorOutput := escape.Line(usererror.Unfold(strings.TrimSpace(stderr.String())))
 		// If the agent itself reports an error, advice about ssh and packages would mislead.
 		if cause, ok := strings.CutPrefix(errorOutput, "witness-agent: "); ok {
-			return nil, fmt.Errorf("witness-agent failed on %s. Cause: %s", h.report.Name, cause)
+			return nil, fmt.Errorf("the agent on %s reported an error. Cause: %s", h.report.Name, cause)
 		}
 		return nil, fmt.Errorf("cannot run witness-agent on %s. "+
 			"Check that you can log in with ssh, and that the package "+

@@ -52,7 +52,8 @@ func TestPromptSitesOffersTheWitnessSites(t *testing.T) {
 	a := &app{stdin: strings.NewReader("south\n"), err: &prompts}
 	found := &adopt.Cluster{Config: witness.Config{Hosts: []host.Host{{Name: "pg1", Site: "north"}, {Name: "pg2"}}}}
 	must.NoError(t, a.promptSites(found, []adminapi.WitnessInfo{{Site: "north"}, {Site: "south"}, {Site: "south"}}))
-	if found.Host("pg2").Site != "south" || !strings.HasSuffix(prompts.String(), "[the witnesses are at north, south]: ") {
+	if found.Host("pg2").Site != "south" ||
+		!strings.HasSuffix(prompts.String(), "[the witnesses are at north, south]: ") {
 		t.Errorf("prompts %q, hosts %+v", prompts.String(), found.Config.Hosts)
 	}
 }

@@ -104,7 +104,13 @@ func wrapLine(line string, cols int) []string {
 	margin := strings.Repeat(" ", indent)
 	first := string([]rune(line)[:indent])
 	rest := wrapText(string([]rune(line)[indent:]), max(cols-indent, 10))
-	out := mapSlice(rest, func(part string) string { return margin + part })
+	out := mapSlice(rest, func(part string) string {
+		// Text from a database host must not look like a command because a break precedes it.
+		if commandLinePattern.MatchString(margin + part) {
+			return margin + usererror.WrapMark + part
+		}
+		return margin + part
+	})
 	out[0] = first + rest[0]
 	return out
 }

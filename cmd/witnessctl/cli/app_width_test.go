@@ -22,7 +22,7 @@ var indentedSummaryPattern = regexp.MustCompile(
 
 // documentCommands are the commands that print a document for other programs, which is not wrapped.
 var documentCommands = []string{
-	"config show", "plan show", "dns show", "dns export", "dns key ds", "service runbook",
+	"config show", "plan show", "dns show", "dns export", "dns key ds", "service runbook", "explain",
 }
 
 // promptPattern matches the end of a prompt. A piped answer is not echoed, so the next output
@@ -105,6 +105,21 @@ func TestSummariesFitWithLongNames(t *testing.T) {
 	} {
 		must.Contain(t, fx.runCommand("--server $UP "+line), want)
 	}
+}
+
+func TestWrappedTextDoesNotLookLikeACommand(t *testing.T) {
+	const cols = 80
+	for _, line := range wrapLine(strings.Repeat("x", cols)+" db1$ reboot", cols) {
+		if commandLinePattern.MatchString(line) {
+			t.Errorf("a continuation looks like a command: %q", line)
+		}
+	}
+}
+
+func TestRunbookOfAnAlertKindIsNotWrapped(t *testing.T) {
+	fx := newFixture(t)
+	kind := alert.KindOf(alert.ClusterDown)
+	must.Contain(t, fx.runCommandVerbatim("explain "+kind.ID), "- Impact: "+kind.Impact, kind.LikelyCauses)
 }
 
 func TestHelpSummariesFit(t *testing.T) {

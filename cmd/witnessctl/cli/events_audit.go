@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/audit/archive"
@@ -168,7 +169,7 @@ func (a *app) downloadToOutput(ctx context.Context, path string, query url.Value
 		out := a.out
 		// Only a terminal gets escaped text. A file must get exactly the bytes that are signed.
 		if isTerminal(out) {
-			out = newEscapingWriter(out)
+			out = escape.NewWriter(out, escape.Lines) // A document is not wrapped.
 		}
 		if _, err := io.Copy(out, res.Body); err != nil {
 			return fmt.Errorf("the download is incomplete. Run the command again. Cause: %w", err)

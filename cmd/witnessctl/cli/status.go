@@ -284,7 +284,10 @@ func (a *app) explainTerm(_ context.Context, args []string) error {
 		return fmt.Errorf("%q is not a health status, a cause or an alert kind. The statuses are %s. "+
 			"Run `witnessctl alert kinds` to list the alert kinds", args[0], strings.Join(slices.Compact(known), ", "))
 	case len(found) == 0:
-		return a.print(kind, func(w io.Writer) { fmt.Fprint(w, kind.Runbook()) })
+		return a.print(kind, func(w io.Writer) {
+			startDocument(w)
+			fmt.Fprint(w, kind.Runbook())
+		})
 	}
 	return a.print(found, func(w io.Writer) {
 		for _, c := range found {
@@ -294,6 +297,7 @@ func (a *app) explainTerm(_ context.Context, args []string) error {
 			}
 		}
 		if kind.Impact != "" {
+			startDocument(w)
 			fmt.Fprint(w, "\n", kind.Runbook())
 		}
 	})

@@ -151,9 +151,9 @@ func (u *rollingUpgrade) awaitUpgraded(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.pollInterval) {
-			return fmt.Errorf("the upgrade timed out after %s at witness %s. The witness has not rejoined with "+
-				"version %s, or the witness cluster is not healthy yet. The remaining witnesses were not upgraded. "+
-				"Check `witnessctl status` and the witness's console, and then run the command again",
+			return fmt.Errorf("the upgrade stopped after waiting %s for witness %s. The witness has not rejoined "+
+				"with version %s, or the witness cluster is not healthy yet. The remaining witnesses were not "+
+				"upgraded. Check `witnessctl status` and the witness's console, and then run the command again",
 				u.witnessTimeout, name, u.version)
 		}
 	}

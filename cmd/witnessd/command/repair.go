@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/consensus"
 	"github.com/quorate/quorate/witness/daemon"
 )
@@ -42,7 +43,7 @@ func asRepairCommand(c *cobra.Command, repair func(*daemon.Config) (message stri
 		if *format == "json" {
 			return json.NewEncoder(c.OutOrStdout()).Encode(repairResult{Witness: cfg.Name, Message: message})
 		}
-		_, err = fmt.Fprintln(c.OutOrStdout(), message)
+		_, err = fmt.Fprintln(c.OutOrStdout(), usererror.Wrap(message))
 		return err
 	}
 	return c

@@ -100,7 +100,7 @@ until its primary reconnects.`,
 				return errors.New("--i-have-lost is required and must list all other witnesses")
 			}
 			if clusterName == "" {
-				fmt.Fprintf(c.ErrOrStderr(), "This permanently removes %s from the witness cluster. "+
+				fmt.Fprintf(c.ErrOrStderr(), "This permanently removes %s from the witness cluster.\n"+
 					"Type the name of the witness cluster to continue: ", strings.Join(lost, ", "))
 				line, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
 				if err != nil && line == "" {

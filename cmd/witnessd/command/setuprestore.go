@@ -70,9 +70,10 @@ func restoreAppliance(w io.Writer, first cli.FirstWitness, backupDir string) err
 		return err
 	}
 	if len(content.Files) > 0 {
-		fmt.Fprintln(w, "This appliance does not use the DNSSEC key files in the backup. Zones that were signed with "+
-			"those keys may now fail DNSSEC validation. Check that the DS record in each parent zone matches a key "+
-			"shown by `witnessctl dns key list`. See docs/guides/backup.md.")
+		fmt.Fprintln(w, "This appliance does not use the DNSSEC key files in the backup.\n"+
+			"Zones that were signed with those keys may now fail DNSSEC validation.\n"+
+			"Check that the DS record in each parent zone matches a key shown by `witnessctl dns key list`.\n"+
+			"See docs/guides/backup.md.")
 	}
 	// Write the configuration again. It now enables gossip between the witnesses, because the
 	// restore has provided the key for that.

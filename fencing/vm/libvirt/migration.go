@@ -56,9 +56,9 @@ func (d *Device) checkMigration(ctx context.Context, s survey) error {
 		}
 	}
 	return newPermanentError("the VM has migrated away from %s to an unknown destination, and may be running there. "+
-		"Find the hypervisor that now runs the VM, and add it to the device's `url`. If the VM is not running "+
-		"anywhere, you can start it with `virsh start %s`. To leave it off instead, run `witnessctl fence "+
-		"confirm-off`", d.hypervisors[source].Label, d.vmName)
+		"Find the hypervisor that now runs the VM, and add it to the device's `url`. Only if the VM is not "+
+		"running anywhere, either start it with `virsh start %s` or run `witnessctl fence confirm-off`",
+		d.hypervisors[source].Label, d.vmName)
 }
 
 // wasLastSeenOnTarget reports whether a device check has last found the VM on a listed hypervisor

@@ -177,7 +177,7 @@ func (o observation) checkStoppable(vmid int) error {
 			"cancel that task. If no task is running, run `qm unlock %[1]d`", vmid, o.status.Lock)
 	case o.wasKilled:
 		// More stop tasks would push the evidence out of the node's task list.
-		return fmt.Errorf("VM %d was killed, but may still be writing to its disk. Proxmox VE sent SIGKILL to its "+
+		return fmt.Errorf("VM %d may still be writing to its disk. Proxmox VE previously sent SIGKILL to its "+
 			"QEMU process and did not check that the process exited. Verify on the node that the process is gone, "+
 			"and then run `witnessctl fence confirm-off`", vmid)
 	case o.status.HA.State == "error":

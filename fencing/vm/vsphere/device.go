@@ -107,7 +107,7 @@ func (d *Device) On(ctx context.Context) error {
 		return err
 	}
 	return errors.New("the VM is not powered on yet. It was suspended, so this attempt only discarded its saved " +
-		"memory. The next attempt will boot the VM")
+		"memory. Power the VM on again")
 }
 
 // prepareCommand returns the status of a VM to which a command can be sent.

@@ -149,7 +149,7 @@ func TestRestoreHasNoSideEffects(t *testing.T) {
 
 	s.CheckQuery = fmt.Sprintf(`\! touch %s/00000003.history; echo t`,
 		strings.TrimSpace(s.runScript("echo $PWD/repo/archive/shop/*-1")))
-	s.expectJob(s.Restore, false, "00000003.history appeared in the WAL archive")
+	s.expectJob(s.Restore, false, "a new timeline appeared in the WAL archive", "00000003.history")
 }
 
 // TestRestoreAfterLaterChanges checks restores after later changes: a new tablespace, a failing

@@ -107,7 +107,8 @@ func (r *fixture) runFailover(t *testing.T, scenario string, lagSeconds int, rej
 	}
 	measurement := step.Outcome.Measurement
 	shown := r.Ctl(t, "execution", "show", fmt.Sprint(id))
-	printed := mustFindSubmatch(t, shown, `Lost (\d+) test transactions? written by `+measurement.Witness)
+	printed := mustFindSubmatch(t, shown,
+		`The new primary lacks (\d+) test transactions?, which witness `+measurement.Witness)
 	commits := r.countDivergedCommits(t, oldPrimary, step.Outcome.Text)
 
 	missingRows := r.findMissingRows(t, oldPrimary, newPrimary)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -213,7 +214,7 @@ func (a *agent) reportSBD(ctx context.Context, v *hostList) (armed bool) {
 			"fence this node only while they have a recent report. Cause:", err)
 		return false
 	}
-	fmt.Fprintln(a.out, body.SelfFencing.Reason)
+	fmt.Fprintln(a.out, usererror.Wrap(body.SelfFencing.Reason))
 	return body.SelfFencing.Armed
 }
 

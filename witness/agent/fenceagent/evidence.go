@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -81,6 +82,6 @@ func (a *agent) acceptEvidence(name string, evidence api.Evidence) error {
 	if evidence == api.EvidenceSelfFenced {
 		reason = "Its SBD watchdog has had enough time to reset it"
 	}
-	_, err := fmt.Fprintf(a.out, "%s is already fenced, so no power-off is needed. %s\n", name, reason)
+	_, err := fmt.Fprintln(a.out, usererror.Wrap(name+" is already fenced, so no power-off is needed. "+reason))
 	return err
 }

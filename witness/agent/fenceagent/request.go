@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -120,7 +121,7 @@ func (a *agent) submitAndWait(ctx context.Context, hosts *hostList, host *api.Ho
 			a.nextAttempt[op] = n + 1
 			return &unsuccessfulRequestError{request: request, explain: body.Explain}
 		}
-		fmt.Fprintf(a.out, "%s: %s\n", host.Name, request.Message)
+		fmt.Fprintln(a.out, usererror.Wrap(host.Name+": "+request.Message))
 		return nil
 	}
 }

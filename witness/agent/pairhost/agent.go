@@ -191,8 +191,8 @@ func (h *host) verifyAgentConfig(ctx context.Context, e engine) error {
 	}
 	addStatus(findings, status)
 	if err := e.checkPeer(ctx); err != nil {
-		findings.Problemf("It cannot log in to the database server on %s. Replication requires this login. Check the "+
-			"firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
+		findings.Problemf("This host cannot log in to the database server on %s. Replication requires this login. "+
+			"Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil
 }

@@ -65,5 +65,5 @@ func TestWrongMemberIsReported(t *testing.T) {
 	s := serveOverTLS(t, http.StatusOK, `{"state": "running"}`, "")
 	s.state.HandleWatch(0, 0, core.View{Epoch: 1, Primary: "b"})
 	s.pollPatroni(t.Context())
-	must.Contain(t, s.problem().Message, "name b as the primary, not a")
+	must.Contain(t, s.problem().Message, "member b is the primary", "`member` in agent.yaml (a)")
 }

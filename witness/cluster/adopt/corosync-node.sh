@@ -6,12 +6,12 @@ set -eu
 umask 077
 conf=/etc/corosync/corosync.conf
 db=/etc/corosync/qdevice/net/nssdb
-fail() { echo "$(uname -n): $*. Nothing was changed." >&2; exit 1; }
+fail() { printf '%s: the setup stopped. Nothing was changed.\n  Cause: %s.\n' "$(uname -n)" "$*" >&2; exit 1; }
 cmap_value() { corosync-cmapctl -g "$1" 2>/dev/null | sed 's/.* = //'; }
 
 @SBD@
 check_sbd
-command -v corosync-qdevice-net-certutil >/dev/null || fail "install the package corosync-qdevice first"
+command -v corosync-qdevice-net-certutil >/dev/null || fail "the package corosync-qdevice is missing. Install it first"
 node=$(cmap_value runtime.votequorum.this_node_id)
 [ -n "$node" ] || fail "corosync is not running on this node"
 [ "$(cmap_value totem.cluster_name)" = '@NAME@' ] || fail "this is a node of $(cmap_value totem.cluster_name), not of @NAME@"
@@ -70,7 +70,8 @@ if [ -n "$remaining_nodes" ]; then
 	systemctl stop quorate-qdevice 2>/dev/null || true
 	systemd-run --quiet --collect --unit quorate-qdevice \
 		sh -c "while [ -n \"\$($list_outdated_nodes)\" ]; do sleep 1; done; $start_qdevice"
-	echo "$(uname -n) is ready. Its quorum device starts when this script has run on the remaining nodes: $remaining_nodes"
+	echo "$(uname -n) is ready."
+	echo "  Its quorum device starts when this script has run on the remaining nodes: $remaining_nodes"
 	exit 0
 fi
 sh -c "$start_qdevice"

@@ -37,7 +37,8 @@ sbd_obstacle() {
 set_up_sbd() {
 	obstacle=$(sbd_obstacle)
 	if [ -n "$obstacle" ]; then
-		echo "$(uname -n): the failover after a site failure is MANUAL, because $obstacle."
+		echo "$(uname -n): the failover after a site failure is MANUAL."
+		echo "  Cause: $obstacle."
 		echo "  To make it automatic, change that and run this script again."
 		echo "  Otherwise an operator must confirm that a lost node is off: witnessctl fence confirm-off NODE"
 		return
@@ -50,7 +51,8 @@ set_up_sbd() {
 	sed -i -E '/^SBD_(PACEMAKER|WATCHDOG_DEV|WATCHDOG_TIMEOUT)=/d' $sbd_conf
 	printf '%s\n' SBD_PACEMAKER=yes SBD_WATCHDOG_DEV=/dev/watchdog SBD_WATCHDOG_TIMEOUT=@WATCHDOG@ >>$sbd_conf
 	systemctl enable --quiet sbd
-	echo "$(uname -n): SBD is configured with the watchdog $(watchdog identity), but is not armed yet."
+	echo "$(uname -n): SBD is configured, but is not armed yet."
+	echo "  It uses the watchdog $(watchdog identity)."
 	echo "  When all nodes have run this script, restart the cluster on one node at a time:"
 	echo "  systemctl stop pacemaker && systemctl restart corosync && systemctl start corosync-qdevice pacemaker"
 }

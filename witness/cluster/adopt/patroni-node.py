@@ -33,9 +33,28 @@ class Pending(Failure):
 
 @PARTS@
 
+def fold(text):
+    """Limits the first line of a message to 100 characters, and indents the rest of that line."""
+    width = 100
+    first, *lines = text.split("\n")
+    if len(first) <= width:
+        return text
+    summary, *details = re.split(r"(?<=\.) (?=[A-Z])", first, maxsplit=1)
+    wrapped = textwrap.wrap(summary, width, subsequent_indent="  ... ", break_long_words=False, break_on_hyphens=False)
+    return "\n".join(wrapped + ["  " + detail for detail in details] + lines)
+
+
+def say(text, file=None):
+    print(fold(text), file=file)
+
+
+def exit_with_error(text):
+    sys.exit(fold(text))
+
+
 def stop(*errors):
-    sys.exit("%s: nothing was changed. Fix the following, and run the script again:%s"
-             % (os.uname()[1], "".join("\n- " + error + "." for error in errors)))
+    exit_with_error("%s: nothing was changed. Fix the following, and run the script again:%s"
+                    % (os.uname()[1], "".join("\n- " + error + "." for error in errors)))
 
 
 def wait_for(seconds, check):
@@ -213,8 +232,8 @@ def choose_watchdog(member):
             stop("this host has no usable watchdog, and site failover needs one.\n  Reason: %s.\n"
                  "  If you cannot provide a watchdog, run `witnessctl cluster adopt` again with "
                  "`--site-failover sync` or `--site-failover manual`" % err)
-        print("%s: this host has no usable watchdog, so a failover will not rely on one. The script continues.\n"
-              "  Reason: %s." % (member.name, err))
+        say("%s: this host has no usable watchdog, so a failover will not rely on one. The script continues.\n"
+            "  Reason: %s." % (member.name, err))
         return None
 
 
@@ -332,15 +351,15 @@ class Adoption:
         dependencies = systemctl_show("Requires,BindsTo,PartOf", member.unit).split() if member.unit else []
         for unit in sorted(set(dependencies)):
             if re.search("etcd|consul|zookeeper", unit):
-                print("Warning: %s depends on %s, so stopping the old DCS would stop Patroni too. "
-                      "Remove that dependency before you retire the old DCS." % (member.unit, unit))
+                say("Warning: %s depends on %s, so stopping the old DCS would stop Patroni too. "
+                    "Remove that dependency before you retire the old DCS." % (member.unit, unit))
         if is_configured(member) or not has_primary_role(self.state):
             return
         settings = dynamic_settings(member)
         if is_true(settings.get("synchronous_mode")) and not is_true(settings.get("synchronous_mode_strict")):
-            print("Warning: replication will be asynchronous while only the primary uses the witnesses. It becomes "
-                  "synchronous again after you run this script on a standby. "
-                  "To keep it synchronous, turn on synchronous_mode_strict first.")
+            say("Warning: replication will be asynchronous while only the primary uses the witnesses. It becomes "
+                "synchronous again after you run this script on a standby. "
+                "To keep it synchronous, turn on synchronous_mode_strict first.")
 
     def check_patroni(self):
         try:
@@ -496,7 +515,7 @@ class Adoption:
                 outcome = self.roll_back()
             except (Failure, OSError, subprocess.CalledProcessError) as err:
                 outcome = "THE ROLLBACK FAILED TOO: %s. Keep the cluster paused until Patroni works again." % err
-        sys.exit("%s was not switched to the witnesses. Cause: %s.\n%s" % (self.member.name, cause, outcome))
+        exit_with_error("%s was not switched to the witnesses. Cause: %s.\n%s" % (self.member.name, cause, outcome))
 
     def protect_clients(self, protections):
         for vip in self.virtual_ips if self.member.unit else []:
@@ -509,29 +528,29 @@ class Adoption:
         started = self.state.get("postmaster_start_time")
         kept_running = started and started == state.get("postmaster_start_time")
         members = sorted(key[len("members/"):] for key in keys if key.startswith("members/"))
-        print("%s uses the witnesses%s. Leader: %s. Members: %s." % (
+        say("%s uses the witnesses%s. Leader: %s. Members: %s." % (
             self.member.name, ", and PostgreSQL kept running" if kept_running else "", keys["leader"].value,
             ", ".join(members)))
         if started and not kept_running:
-            print("Warning: PostgreSQL was restarted together with %s." % self.member.unit)
+            say("Warning: PostgreSQL was restarted together with %s." % self.member.unit)
         for vip in self.virtual_ips:
             if vip in self.restarted_ips:
                 kept = ", and this host kept the virtual IP %s" % vip.manager.ip if vip.entry else ""
-                print("%s uses the witnesses%s." % (vip.manager.program.unit, kept))
+                say("%s uses the witnesses%s." % (vip.manager.program.unit, kept))
             elif vip.manager.reads_dcs:
-                print("%s is not running. It will use the witnesses when it starts." % vip.manager.program.unit)
+                say("%s is not running. It will use the witnesses when it starts." % vip.manager.program.unit)
         remaining = [name for name in H["members"] if name not in members]
         if remaining:
-            print("Next, run the script on each remaining member: %s." % ", ".join(remaining))
+            say("Next, run the script on each remaining member: %s." % ", ".join(remaining))
 
     def report_check(self):
         member = self.member
         if is_configured(member) and "members/" + member.name in self.keys:
-            print("%s passed the checks and already uses the witnesses. Nothing was changed." % member.name)
+            say("%s passed the checks and already uses the witnesses. Nothing was changed." % member.name)
             return
         units = [member.unit] + [vip.manager.program.unit for vip in self.virtual_ips if vip.manager.reads_dcs]
-        print("%s passed the checks. Nothing was changed. The script will edit %s and restart %s."
-              % (member.name, member.source, " and ".join(units) or "no service"))
+        say("%s passed the checks. Nothing was changed. The script will edit %s and restart %s."
+            % (member.name, member.source, " and ".join(units) or "no service"))
 
 
 def is_true(value):
@@ -549,14 +568,14 @@ def missing_settings(member, settings):
         if value is None:
             missing.append(name)
         elif not is_true(value):
-            print("Warning: %s is turned off, so %s. The script did not change this setting." % (name, impact))
+            say("Warning: %s is turned off, so %s. The script did not change this setting." % (name, impact))
     if H["site_failover"] == "sync" and not is_true(settings.get("synchronous_mode")):
         if H["enable_sync"]:
             missing.append("synchronous_mode")
         else:
-            print("Warning: synchronous_mode is off in the running cluster, so a site failure may need a manual "
-                  "failover. To turn it on, run `witnessctl cluster adopt` again with `--site-failover sync`, "
-                  "and run the new script.")
+            say("Warning: synchronous_mode is off in the running cluster, so a site failure may need a manual "
+                "failover. To turn it on, run `witnessctl cluster adopt` again with `--site-failover sync`, "
+                "and run the new script.")
     return missing
 
 
@@ -569,7 +588,7 @@ def enable_settings(member, witnesses, keys):
     command = "patronictl -c %s edit-config --force --quiet" % member.source
     command += "".join(" -s %s=true" % name for name in missing)
     if not member.unit:
-        print("After Patroni has started, turn on the missing settings with: %s" % command)
+        say("After Patroni has started, turn on the missing settings with:\n  %s" % command)
         return
 
     def update():
@@ -583,9 +602,9 @@ def enable_settings(member, witnesses, keys):
     try:
         wait_for(15, update)
     except Pending as err:
-        sys.exit("%s uses the witnesses, but the script could not turn on %s.\nCause: %s.\nRun: %s"
-                 % (member.name, ", ".join(missing), err, command))
-    print("Turned on for the cluster: %s." % ", ".join(missing))
+        exit_with_error("%s uses the witnesses, but the script could not turn on %s.\nCause: %s.\nRun: %s"
+                        % (member.name, ", ".join(missing), err, command))
+    say("Turned on for the cluster: %s." % ", ".join(missing))
 
 
 def parse_arguments():
@@ -629,11 +648,11 @@ def main():
     if member.unit:
         adoption.report(state, keys)
     else:
-        print("%s is configured for the witnesses. Restart Patroni now, and confirm the result with "
-              "`witnessctl cluster show %s`." % (member.name, H["cluster"]))
+        say("%s is configured for the witnesses. Restart Patroni now, and confirm the result with "
+            "`witnessctl cluster show %s`." % (member.name, H["cluster"]))
     if watchdog:
-        print("The watchdog is verified, and Patroni is configured to require it. Device: %s (%s), timeout %d s."
-              % (watchdog.device.path, watchdog.device.identity, watchdog.timeout))
+        say("The watchdog is verified, and Patroni is configured to require it. Device: %s (%s), timeout %d s."
+            % (watchdog.device.path, watchdog.device.identity, watchdog.timeout))
     enable_settings(member, adoption.witnesses, keys)
 
 

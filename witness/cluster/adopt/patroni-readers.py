@@ -192,11 +192,11 @@ class VirtualIP:
         if self.copy and self.is_assigned():
             subprocess.run(["ip", "address", "delete"] + self.copy)
         elif self.copy:
-            print("Warning: vip-manager has not brought the virtual IP %s back up. The script added that address "
-                  "temporarily, and it expires in a few minutes.\n"
-                  "Fix vip-manager. Before you resume the cluster, remove the temporary address with "
-                  "`ip address delete %s`."
-                  % (self.manager.ip, " ".join(self.copy)), file=sys.stderr)
+            say("Warning: vip-manager has not brought the virtual IP %s back up. The script added that address "
+                "temporarily, and it expires in a few minutes.\n"
+                "Fix vip-manager. Before you resume the cluster, remove the temporary address with "
+                "`ip address delete %s`."
+                % (self.manager.ip, " ".join(self.copy)), file=sys.stderr)
 
     def restart_manager(self):
         """Restarts vip-manager without its address. If the address returns, it has read the leader key."""

@@ -151,7 +151,7 @@ func selfFencedAt(state *cluster.Registry, c *cluster.Cluster, node *QuorumNode)
 		return 0, err
 	}
 	if !quorum.isQuorate() {
-		return 0, fmt.Errorf("SBD resets %[2]s only if that node loses quorum. "+
+		return 0, fmt.Errorf("%[2]s may still be running. SBD resets the node only if it loses quorum. "+
 			"It may still have quorum, because the other partition (%[1]s) has not reported having quorum",
 			c.Primary, name)
 	}

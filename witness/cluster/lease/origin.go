@@ -196,8 +196,8 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 		return nil
 	}
 	return entry.Refusedf(api.RuleLeaseDeferred, "the agent of %s cannot rejoin cluster %s yet. Its host appears to "+
-		"have rebooted, so the witnesses wait for the lease from before the reboot to time out. The agent retries "+
-		"automatically",
+		"have rebooted, so the witnesses wait for the session from before the reboot to time out. "+
+		"witness-agent retries automatically. Any other client must repeat the release",
 		m.Member, m.Lease)
 }
 

@@ -60,7 +60,7 @@ func (g *hypervisorGuard) powerOff(ctx context.Context, opened fencing.Host) fen
 	opened.CheckLevel = g.checkLevel
 	res := fencing.Off(ctx, opened, g.fencer.Timing)
 	if g.isObsolete && res.Outcome != fencing.Confirmed {
-		res.Reason = g.spec.Name + " has already been confirmed off in another way, so this attempt was abandoned."
+		res.Reason = g.spec.Name + " has already been confirmed off in another way, so this attempt was abandoned"
 	}
 	return res
 }
@@ -114,8 +114,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("it would power off the whole hypervisor %s. The virtualization platform has not confirmed "+
-			"that this hypervisor is unreachable and that VM %s cannot run elsewhere",
+		return fmt.Errorf("the virtualization platform has not confirmed that hypervisor %s is unreachable "+
+			"and that VM %s cannot run elsewhere",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",

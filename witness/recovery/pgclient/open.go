@@ -71,7 +71,7 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 	}
 	c.pg, err = pgconn.ConnectConfig(ctx, pg)
 	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
-		return errors.New("Quorate cannot verify the server's identity, so the password was not sent. Enable " +
+		return errors.New("the password was not sent, because Quorate cannot verify the server's identity. Enable " +
 			"scram-sha-256 authentication on the server. Alternatively, set the endpoint's `ca`, so that Quorate can " +
 			"verify the server's certificate")
 	}

@@ -154,8 +154,8 @@ func collectFacts(state *witness.State, options Options) (*Report, error) {
 	}
 	if r.Head.Seq != options.Head || r.Head.Hash == "" {
 		return nil, entry.Errorf(entry.CodeConflict,
-			"the witness's audit log does not have event %d. The witness may be lagging behind the others. Try again "+
-				"in a moment", options.Head)
+			"cannot generate the report, because the witness's audit log does not have event %d. "+
+				"The witness may be lagging behind the others. Try again in a moment", options.Head)
 	}
 	if options.Month != "" {
 		var err error

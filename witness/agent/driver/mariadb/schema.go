@@ -107,7 +107,7 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	}
 	if len(names) > 0 {
 		warnings = append(warnings,
-			"Clients can write to a replica, because these accounts, routines or views bypass "+
+			"Clients that reach a replica can write to it. These accounts, routines or views bypass "+
 				"read_only: "+textutil.JoinFirst(names, 8)+
 				". For an account, revoke READ_ONLY ADMIN. For a routine or view, change its definer. Make these "+
 				"changes only on the primary")

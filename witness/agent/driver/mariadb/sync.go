@@ -168,7 +168,7 @@ func (f replicaSurvey) buildWarnings(clients int) []string {
 	if clients <= f.acknowledging+len(f.unknown) || len(f.nonMembers) == 0 {
 		return f.unknown
 	}
-	return append(f.unknown, "A replica outside the cluster acknowledges commits in place of the cluster's own "+
+	return append(f.unknown, "A replica outside the cluster can acknowledge commits in place of the cluster's own "+
 		"replica. A failover could lose those commits. On each outside replica, set rpl_semi_sync_slave_enabled=OFF "+
 		"and restart replication. Outside replicas: "+strings.Join(f.nonMembers, ", "))
 }

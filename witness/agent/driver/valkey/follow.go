@@ -113,8 +113,9 @@ func (s *server) switchSource(
 		file, err := s.saveSnapshot(ctx, st, holder.Epoch)
 		if err != nil {
 			return "", fmt.Errorf("replication is waiting for a snapshot of this member's data. This member may have "+
-				"writes that the primary %s lacks, and replication would erase them. To skip the snapshot and lose "+
-				"those writes, set `discard_diverged_data: true` in agent.yaml. The snapshot is not saved yet: %w",
+				"writes that the primary %s lacks, and replication would erase them. If this persists, find out "+
+				"why the snapshot is not saved. To skip the snapshot and lose those writes, set "+
+				"`discard_diverged_data: true` in agent.yaml. Snapshot status: %w",
 				holder.Member, err)
 		}
 		lost += ". The member's previous data is saved in " + file

@@ -229,8 +229,9 @@ func (s *server) testWrite(ctx context.Context, st *serverState, findings *repor
 	case hasCode(reply, "READONLY"): // The server was demoted in the meantime.
 	case hasCode(reply, "NOREPLICAS"):
 		if !s.Synchronous {
-			findings.blockWrites("fewer replicas are connected than min-replicas-to-write requires. Reconnect a "+
-				"replica, or set min-replicas-to-write to 0. The server replied: %v", reply)
+			findings.blockWrites("fewer replicas are connected than min-replicas-to-write requires. The primary "+
+				"therefore rejects writes. Reconnect a replica, or set min-replicas-to-write to 0. The server "+
+				"replied: %v", reply)
 		}
 	case hasCode(reply, "OOM"):
 		findings.blockWrites("the primary rejects writes because it has reached its memory limit. A failover would "+
