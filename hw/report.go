@@ -177,8 +177,8 @@ func findDiskProblems(disk *Disk) []HardwareProblem {
 		out = append(out, HardwareProblem{
 			Severe: true,
 			Text:   fmt.Sprintf("disk %s is worn out (%d%% of its rated life used)", disk.Name, disk.WearPercent),
-			NextStep: "set up a new witness on a new disk, and then replace this witness with the new one by running " +
-				"`witnessctl witness replace`",
+			NextStep: "set up a new witness on a new disk. Then run `witnessctl witness replace` to replace this " +
+				"witness with the new one",
 		})
 	}
 	if disk.MinLifetimeYears > 0 && disk.MinLifetimeYears < shortLifetimeYears {

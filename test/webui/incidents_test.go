@@ -290,7 +290,8 @@ func (f *incidentFixture) checkApprovedFailover() {
 func (f *incidentFixture) checkLostQuorum() {
 	f.visitScreen("/")
 	f.cutPower(f.t, f.witnesses.Nodes[0].Host, f.witnesses.Nodes[1].Host)
-	f.waitForText("No quorum", "If w1 and w2 are down", "last known: primary", "failsafe mode (last known): carts")
+	f.waitForText("No quorum", "Either w1 and w2 are down", "last known: primary",
+		"failsafe mode (last known): carts")
 	f.expectIncident("Witness w3 has lost the quorum")
 	f.expectNoButton("Acknowledge")
 	f.inspectSituation("lost-quorum")

@@ -164,9 +164,8 @@ var serviceKinds = []Kind{
 		Impact: "The service's `residency` setting lists the jurisdictions in which its data may be kept. " +
 			"Either the primary is now running outside them, or another member may be storing data outside them. " +
 			"Quorate does not stop a running member to enforce this setting.",
-		LikelyCauses: "The primary was already outside the allowed jurisdictions when you set `residency` or added " +
-			"the cluster to Quorate. Alternatively, a member has joined the cluster but is not listed in the Quorate " +
-			"configuration.",
+		LikelyCauses: "The primary was already in another jurisdiction when you set `residency` or added the " +
+			"cluster. Alternatively, a member has joined the cluster but is not listed in the Quorate configuration.",
 		Clears: "when the primary runs in an allowed jurisdiction, " +
 			"and every member is configured in Quorate",
 		Steps: "If the alert names the primary, switch over to a member in an allowed jurisdiction. " +

@@ -149,7 +149,8 @@ func TestThePolicyProtectsItself(t *testing.T) {
 
 func TestApprovalRequiresAccessControl(t *testing.T) {
 	l := memlog.NewBootstrapped(t)
-	l.ExpectRejected(witness.Configure{Config: witness.Config{ChangeReview: twoPerson}}, "because access control is off")
+	l.ExpectRejected(witness.Configure{Config: witness.Config{ChangeReview: twoPerson}},
+		"because access control is off")
 }
 
 func TestDescriptionsNeedNoReview(t *testing.T) {

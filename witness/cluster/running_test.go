@@ -190,7 +190,7 @@ func TestRunningHostAfterThePromotion(t *testing.T) {
 	d.MustApply(promoteStandby)
 	d.answerProbe("h1")
 	if h := d.View().Health("demo"); h.Status != health.Unprotected ||
-		!strings.Contains(h.Reason, "pg1 may still accept") {
+		!strings.Contains(h.Reason, "pg1 on that host may still accept") {
 		t.Errorf("health: %+v", h)
 	}
 	d.MustApply(cluster.RequestCmd{Request: cluster.Request{

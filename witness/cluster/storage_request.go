@@ -120,8 +120,8 @@ func (tx Tx) liftStorageFence(name string) {
 func BlocklistSteps(h *host.HostState) (steps []api.Remedy) {
 	if h.HasLostStorageFence() {
 		steps = append(steps, api.Remedy{
-			Text: "first, if the service on " + h.Name + " may still be running, fence the host again now (by " +
-				"power-off or by the Ceph blocklist):",
+			Text: "first, if the service on " + h.Name + " may still be running, fence the host again now. " +
+				"This command powers the host off or puts it back on the Ceph blocklist:",
 			Command: "witnessctl fence off " + h.Name + " --allow-storage --reason 'its blocklist entry is missing'",
 		})
 	}

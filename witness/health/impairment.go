@@ -155,8 +155,8 @@ func (i *Impairment) NextSteps() []api.Remedy {
 				Command: "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
 			},
 			{
-				Text: "after the removal, reset the machine: stop witnessd, and move its configuration and data " +
-					"directories aside (on an appliance, do a factory reset). Then join it under a new name, and " +
+				Text: "after the removal, stop witnessd, and move its configuration and data directories aside. " +
+					"On an appliance, do a factory reset instead. Then join the machine under a new name, and " +
 					"restore custom settings such as DNS keys. To get the join instructions, run:",
 				Command: "witnessctl witness invite",
 			},

@@ -417,7 +417,7 @@ func TestPowerOffOfAnotherClustersPrimaryNeedsAnOverride(t *testing.T) {
 			_, answer := w.postAs("admin", path, strings.Replace(body, "%", override, 1))
 			must.Equal(t, w.runUntilEffect(), allowed, answer+w.recentEvents())
 			if !allowed {
-				must.Contain(t, answer+w.recentEvents(), "healthy primary of orders")
+				must.Contain(t, answer+w.recentEvents(), "would also take down cluster orders")
 			}
 		}
 	}

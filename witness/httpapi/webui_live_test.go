@@ -67,7 +67,7 @@ func TestLiveTakesPlainReadsOnly(t *testing.T) {
 		"http://other/v1/status",
 	} {
 		must.Contain(t, d.expectStatus(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""),
-			"Each path must be a GET endpoint that returns an ETag header")
+			"Use only GET endpoints that return an ETag header")
 	}
 }
 

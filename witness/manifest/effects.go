@@ -63,8 +63,8 @@ var changeEffects = map[string]string{
 		"That risks split-brain if the VM is paused and later resumed",
 	"clusters.dns_when_no_primary": "this setting controls the DNS response for the primary's name while the cluster " +
 		"has no primary",
-	"clusters.max_stale": "after a witness loses quorum, it still directs DNS clients and load balancers to the last " +
-		"known primary. It stops after this time",
+	"clusters.max_stale": "a witness without a quorum keeps directing clients to the last known primary for this " +
+		"long. This applies to DNS and to load balancers",
 	"clusters.tier": "the tier sets the approval policy, RTO, RPO and permitted roles of the cluster",
 	"clusters.approval": "`approval` controls which requests for the cluster need approval from a " +
 		"second user",
@@ -146,8 +146,8 @@ var changeEffects = map[string]string{
 		"The service's clusters inherit the tier, unless they have their own tier",
 	"services.depends_on": "the status of the service depends on these components. " +
 		"The listed clusters inherit the service's tier, unless they have their own tier",
-	"services.environment": "whether the service is in production affects the risk report and the safety checks for " +
-		"network drills",
+	"services.environment": "the risk report and the safety checks of network drills treat production services " +
+		"differently",
 	"services.residency": "only members in the allowed jurisdictions can be promoted. A primary that is already " +
 		"running in another jurisdiction is not stopped",
 	"services.rto": "this RTO is the target for the downtime of the service",

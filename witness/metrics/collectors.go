@@ -57,8 +57,8 @@ func NewAuditCollector(
 // NewBackupCollector returns a collector for the age of the backups that this witness keeps.
 func NewBackupCollector(status func() backup.Status) prometheus.Collector {
 	return newTableCollector("quorate_backup_", map[string]metric{
-		"last_success_timestamp_seconds": newGauge("Last time that this witness wrote a backup or found its " +
-			"newest backup still up to date, as a Unix timestamp. 0 if there is no backup."),
+		"last_success_timestamp_seconds": newGauge("Unix time at which this witness last wrote a backup or found " +
+			"its newest backup up to date. 0 if there is no backup."),
 		"stale": newGauge(
 			"1 while the newest backup on this witness is older than the configuration allows.",
 		),

@@ -127,7 +127,7 @@ func TestFailoverPowersThePrimaryOff(t *testing.T) {
 	must.Equal(t, strings.Join(r.reportedSteps, ", "), "check-db, follow-pool end, verify-db, rejoin-db, backup-db")
 	r.ExpectRejected(recovery.Abort{Execution: id, Rollback: true}, "execution failback")
 	// The cause is the fenced host, not the open execution.
-	r.expectRefusal(recovery.StartRequest{FailbackOf: id}, "switchover.target", "cannot promote n")
+	r.expectRefusal(recovery.StartRequest{FailbackOf: id}, "switchover.target", "cannot promote member n")
 	must.Contain(t, r.expectEnd(id, recovery.Completed, "ns").Reason.String(), "n has not rejoined as a replica")
 }
 

@@ -217,7 +217,7 @@ func (r *RuleSpec) allowsLag(standby StandbyLag) bool {
 // String returns the name of the member and a description of its lag.
 func (s StandbyLag) String() string {
 	if s.IneligibleReason == "" && !s.Measured { // DescribeLag would put several sentences in the parentheses.
-		return fmt.Sprintf("%s (%s behind at last report, time lag and sync state unknown without a working "+
+		return fmt.Sprintf("%s (%s behind at last report; time lag and sync state need a working "+
 			"postgres entry in `endpoints`)", s.Member, textutil.FormatCount(s.LagBytes, "byte"))
 	}
 	return s.Member + " (" + s.DescribeLag() + ")"

@@ -39,7 +39,7 @@ func (a *app) showEvents(c *cobra.Command) action {
 	var from int64
 	c.Flags().BoolVar(&follow, "follow", false, "print new events until interrupted (with -o json, one event per line)")
 	c.Flags().Int64Var(&from, "since", -50,
-		"show the events after the given event number (a negative value, such as -20, shows the latest 20 events)")
+		"show the events after the given event number. A negative value, such as -20, shows the latest 20 events")
 	return func(ctx context.Context, _ []string) error {
 		if follow {
 			return a.followEvents(ctx, from)

@@ -113,8 +113,8 @@ witness has ever applied the entry. This keeps the data on all witnesses identic
 	cancel := c.Flags().Bool("cancel", false,
 		"cancel an earlier skip-entry command. This is possible only until the witnesses have agreed to skip the entry")
 	force := c.Flags().Bool("force", false,
-		"allow the command on a witness that has not crashed. That witness then stops serving clients until the "+
-			"entry is skipped")
+		"allow the command on a witness that has not crashed. That witness then exits, and serves no clients until "+
+			"you have run the command on all witnesses")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {

@@ -188,6 +188,6 @@ func (o observation) checkStoppable(vmid int) error {
 }
 
 func hibernationError(vmid int) error {
-	return fmt.Errorf("VM %d is hibernated, which does not count as off. It would resume from its saved memory at "+
-		"the next start. To discard the saved memory, run `qm unlock %[1]d` and `qm set %[1]d --delete vmstate`", vmid)
+	return fmt.Errorf("VM %d is hibernated. At its next start, it would resume from its saved memory instead of "+
+		"booting. To discard the saved memory, run `qm unlock %[1]d` and `qm set %[1]d --delete vmstate`", vmid)
 }

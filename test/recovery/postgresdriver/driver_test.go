@@ -112,8 +112,8 @@ func TestDivergedTimelines(t *testing.T) {
 	pg3.startAsStandbyOf(pg2)
 	g.lab.Heal(t, pg1.Host)
 	pg1.startAsStandbyOf(pg2)
-	g.expectCheck("pg1", "standby.eligible", "it diverged", "on timeline 1, with")
-	g.expectCheck("pg3", "standby.eligible", "it diverged", "on timeline 2, with")
+	g.expectCheck("pg1", "standby.eligible", "it diverged", "on timeline 1, and pg2 lacks that WAL")
+	g.expectCheck("pg3", "standby.eligible", "it diverged", "on timeline 2, and pg2 lacks that WAL")
 	g.expectVerify("rejoin", "rejoin.verified", "pg1 has not rejoined: it diverged",
 		"pg3 has not rejoined: it diverged")
 

@@ -618,7 +618,7 @@ def parse_arguments():
     add("--user", default="postgres",
         help="the OS user that runs Patroni; used only with --no-restart while Patroni is stopped (default: postgres)")
     add("--ignore-reader", action="append", default=[], metavar="NAME",
-        help="continue although this program or address reads the old DCS; can be repeated")
+        help="continue even if NAME, which is a program or an IP address, reads the old DCS; can be repeated")
     add("--allow-failed-health-checks", action="store_true",
         help="let load balancer health checks fail while Patroni restarts; clients may be disconnected")
     add("--timeout", type=int, default=90, metavar="SECONDS",

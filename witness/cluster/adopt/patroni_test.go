@@ -107,7 +107,7 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 		"`name` is missing":                          {at},
 		"`scope` is missing":                         {at},
 		"connect_address is missing":                 {pg1 + "postgresql: {listen: '0.0.0.0:5432'}"},
-		`namespace "/"`:                              {pg1 + at + "namespace: /"},
+		`namespace is "/"`:                           {pg1 + at + "namespace: /"},
 		"have the member name pg1":                   {pg1 + at, pg1 + at},
 		"is for the Patroni cluster /db/shop":        {pg1 + at, pg2 + at + "namespace: db"},
 		"is for the Patroni cluster /service/shop/2": {pg1 + at + "citus: {group: 1}", pg2 + at + "citus: {group: 2}"},

@@ -175,8 +175,9 @@ func explainWithdrawal(eval *cluster.Evaluator) {
 					"membership", name,
 			)
 		case node.SessionEnd.NoExpiry && slices.Contains(quorum.Selected, node.ID):
-			why = fmt.Sprintf("%[1]s is disconnected from the witnesses. It may have joined another partition and "+
-				"still be using the vote there. No partition gets the vote until %[1]s reconnects or is confirmed off",
+			why = fmt.Sprintf("%[1]s received the vote earlier, and then lost its connection to the witnesses. It "+
+				"could now be using that vote in another partition. The vote is therefore withheld until %[1]s "+
+				"reconnects or is confirmed off",
 				name)
 		case node.SessionEnd.NoExpiry: // This wait has no timeout.
 			rule = "vote.unfenced-node"

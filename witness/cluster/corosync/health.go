@@ -247,8 +247,8 @@ func (Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		}
 	}
 	if disconnectedHost != "" {
-		builder.AddStep("if corosync-qdevice stops again, corosync.conf may contain `two_node: 1`, which disables "+
-			"the quorum device. Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. "+
+		builder.AddStep("if corosync-qdevice stops again, look for `two_node: 1` in corosync.conf. That line "+
+			"disables the quorum device. Remove it, run `corosync-cfgtool -R`, and restart corosync-qdevice. "+
 			"Check every node:",
 			disconnectedHost, "grep two_node /etc/corosync/corosync.conf")
 	}

@@ -197,7 +197,7 @@ func (m *MemberUpdate) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.C
 	}
 	return entry.Refusedf(api.RuleLeaseDeferred, "the agent of %s cannot rejoin cluster %s yet. Its host appears to "+
 		"have rebooted, so the witnesses wait for the session from before the reboot to time out. "+
-		"witness-agent retries automatically. Any other client must repeat the release",
+		"Quorate's agent retries automatically. Any other client must repeat its request",
 		m.Member, m.Lease)
 }
 

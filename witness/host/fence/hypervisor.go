@@ -114,8 +114,8 @@ func (g *hypervisorGuard) checkOnlyOn(ctx context.Context, hypervisor string) er
 	reported := g.fencer.queryPlatform(ctx, g.config, g.spec).Readiness.UnreachableHypervisor
 	switch {
 	case reported == "":
-		return fmt.Errorf("the virtualization platform has not confirmed that hypervisor %s is unreachable "+
-			"and that VM %s cannot run elsewhere",
+		return fmt.Errorf("the virtualization platform has not confirmed the failure of hypervisor %s. It must "+
+			"report that the hypervisor is unreachable, and that VM %s cannot run elsewhere",
 			hypervisor, g.spec.Name)
 	case !strings.EqualFold(reported, hypervisor):
 		return fmt.Errorf("the virtualization platform reports that the VM is on hypervisor %s, not %s",

@@ -240,10 +240,9 @@ func (p *clusterProcedures) addRollback() {
 	p.addText("Use this procedure after a failover or a switchover. Skip the steps that do not apply.")
 	if p.traits.SinglePrimary && p.spec.PowerOn != cluster.PowerOnManual && p.canPowerOff() {
 		p.addText("The old primary may have writes that never reached the new primary. After an automatic " +
-			"failover, the witnesses may power its host on again, which can discard those writes. They never power " +
-			"on a host that an operator has fenced. If you need the writes, fence the host manually before you " +
-			"repair it, even if it is already off. For the command, see the section \"fence off\" in " +
-			"docs/reference/cli.md.")
+			"failover, the witnesses may power its host on again, which can discard those writes. If you need the " +
+			"writes, fence the host manually before you repair it, even if it is already off. Manual fencing cancels " +
+			"the automatic power-on. For the command, see the section \"fence off\" in docs/reference/cli.md.")
 	}
 	const precondition = "Continue only if the fault is repaired. " +
 		"When the host rejoins, it can discard writes that never reached the new primary. " +

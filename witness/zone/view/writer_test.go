@@ -135,7 +135,7 @@ func TestEachKeyHasItsOwnQuota(t *testing.T) {
 	for i := 0; full == nil && i < 100; i++ {
 		full = write("dhcp", fmt.Sprint("h", i), dns.ClassINET)
 	}
-	if !errors.Is(full, dnsfailover.ErrRefused) || !strings.Contains(full.Error(), "key dhcp") {
+	if !errors.Is(full, dnsfailover.ErrRefused) || !strings.Contains(full.Error(), `key "dhcp"`) {
 		t.Errorf("at the limit: %v", full)
 	}
 	warned := false

@@ -205,9 +205,11 @@ func TestPoolNamesMustNotCollide(t *testing.T) {
 		{
 			[]pool.PoolSpec{p("ns1", "", "TXT")},
 			"pools[0] pool ns1 cannot have the record ns1.db.test. " +
-				"A: the address of a name server must be set in the `ns` list of the zone, not as a separate record\n" +
+				"A: this name belongs to a name server of the zone. " +
+				"Remove the record, and set the server's address in the zone's `ns` list\n" +
 				"pools[0] pool ns1 cannot have the record ns1.db.test. " +
-				"AAAA: the address of a name server must be set in the `ns` list of the zone, not as a separate record",
+				"AAAA: this name belongs to a name server of the zone. " +
+				"Remove the record, and set the server's address in the zone's `ns` list",
 		},
 	} {
 		cfg := configWithRecords("")

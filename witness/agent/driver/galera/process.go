@@ -165,7 +165,7 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 	}
 	if !after.ModTime().Equal(before.ModTime()) {
 		return observation{}, errors.New("the agent could not determine the server's last committed position. The " +
-			"server started while galera_recovery was running, so the result may be outdated")
+			"server started while galera_recovery was still reading that position")
 	}
 	seen.history, seen.committed = parsePosition(saved, recoveredPositionPattern.FindStringSubmatch(out))
 	return seen, nil
