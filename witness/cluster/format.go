@@ -38,6 +38,17 @@ func FormatUnconfirmed(c *Cluster, attempts int) string {
 		c.Name, c.PendingFence.Host, c.Primary, textutil.FormatCount(attempts, "attempt"))
 }
 
+// DescribeUnconfirmed is like [FormatUnconfirmed], but does not call the failover blocked if other
+// evidence will end the wait.
+func (s *Registry) DescribeUnconfirmed(c *Cluster, attempts int) string {
+	if !s.HasEvidence(c) {
+		return FormatUnconfirmed(c, attempts)
+	}
+	return fmt.Sprintf("%s is failing over. Fencing of host %s is unconfirmed after %s. "+
+		"The failover now relies on another safeguard, such as the host's watchdog",
+		c.Name, c.PendingFence.Host, textutil.FormatCount(attempts, "attempt"))
+}
+
 // RetryingText is [FormatUnconfirmed] while the next attempt is in progress.
 func RetryingText(c *Cluster, attempts int) string {
 	return FormatUnconfirmed(c, attempts) + ". The witnesses are trying again"

@@ -183,8 +183,7 @@ func evaluatePowerOff(eval *cluster.Evaluator) {
 			pending.Host, testedFinding.Text)
 	case leading.Attempts > 0 && (leading != pending || now < pending.RetryAt):
 		// Another cluster on the host makes the attempts, or the next attempt is not due yet.
-		wait("fence.unconfirmed", "%s. Last error: %s",
-			cluster.FormatUnconfirmed(c, leading.Attempts), leading.LastError)
+		wait("fence.unconfirmed", "%s. Last error: %s", s.DescribeUnconfirmed(c, leading.Attempts), leading.LastError)
 		recordBlockingRule(eval)
 	default:
 		eval.Conclude("failover.fence", "%s", cluster.FormatFencing(c))

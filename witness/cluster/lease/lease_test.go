@@ -5,11 +5,13 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -395,4 +397,19 @@ func TestRestoreForgetsThePrimaryAddress(t *testing.T) {
 	if got := env.State().Cluster("job").PrimaryAddress; got != "" {
 		t.Errorf("the address after the restore is %q", got)
 	}
+}
+
+func TestFailoverThatWaitsForTheWatchdogIsNotCalledBlocked(t *testing.T) {
+	env := newJobCluster(t, func(c *cluster.ClusterSpec) { c.AcceptedEvidence = nil })
+	slowWatchdog := serving
+	slowWatchdog.SelfFencingTimeout = 60
+	env.expectRenewal("job/a", slowWatchdog, api.LeaseActionServe)
+	env.expireSessions("job/a")
+	for range 10 {
+		env.advanceTime(time.Second)
+		env.runDecisions(cluster.OutcomeUnknown)
+	}
+	status := env.View().Health("job")
+	must.Equal(t, status.Status, health.Failover, status.Reason)
+	must.Contain(t, status.Reason, "job is failing over", "is unconfirmed after")
 }
