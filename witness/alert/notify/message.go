@@ -106,17 +106,18 @@ func (s sender) buildMessage(a *alert.Alert, d alert.Delivery) *message {
 }
 
 // setText sets the title to "[tags] summary (witness cluster)", and the body to the lines. It
-// escapes control characters in both. A title that is too long is shortened, and the body then has
-// the complete title after its first line.
+// escapes control characters in both. There must be at least one line. A long first line is split into
+// a summary and its details. A long title is shortened, and the body then has the complete title.
 func (m *message) setText(tags []string, summary string, lines []string) {
 	for i := range lines {
 		lines[i] = escape.Line(lines[i])
 	}
+	lines[0] = usererror.Fold(lines[0])
 	prefix, suffix := "["+strings.Join(tags, ", ")+"] ", escape.Line(" ("+m.witnessCluster+")")
 	summary = escape.Line(summary)
 	m.title = prefix + summary + suffix
 	if excess := utf8.RuneCountInString(m.title) - usererror.Width; excess > 0 {
-		lines = slices.Insert(lines, min(1, len(lines)), "Alert: "+m.title)
+		lines = slices.Insert(lines, 1, "Alert: "+m.title)
 		m.title = shorten(prefix+shortenProblem(summary, excess)+suffix, usererror.Width)
 	}
 	m.body = strings.Join(lines, "\n")
@@ -141,6 +142,17 @@ func shorten(text string, limit int) string {
 	return text
 }
 
+// splitDescription returns the sentences of a description that fit at the top of a message, and the
+// rest. The top is limited, so that the facts below it survive if a receiver truncates the message.
+func splitDescription(text string) (top, rest string) {
+	top = textutil.TruncateDetail(text)
+	end := strings.LastIndex(top, ". ")
+	if top == text || end < 0 {
+		return top, ""
+	}
+	return top[:end+len(".")], textutil.TruncateDetail(text[end+len(". "):])
+}
+
 // bodyLines returns the body of the message for an alert: its worst condition, its times and
 // status, the next steps, and the related conditions.
 func (s sender) bodyLines(a *alert.Alert) (out []string) {
@@ -149,7 +161,7 @@ func (s sender) bodyLines(a *alert.Alert) (out []string) {
 	if a.IsTest() {
 		out = append(out, "This is a TEST. Nothing is wrong.")
 	}
-	description := textutil.TruncateDetail(worst.Describe())
+	description, rest := splitDescription(worst.Describe())
 	if !isOpen {
 		description = "Resolved: " + description
 	}
@@ -166,6 +178,9 @@ func (s sender) bodyLines(a *alert.Alert) (out []string) {
 		out = append(out, s.openStatusLines(a)...)
 	} else {
 		out = append(out, fmt.Sprintf("Ended: %s", formatWallTime(a.ResolvedAt)))
+	}
+	if rest != "" {
+		out = append(out, "More about the problem: "+rest)
 	}
 
 	// An open alert shows the steps of the worst condition that has any.
@@ -210,8 +225,10 @@ func (s sender) buildDigest(all []*alert.Alert) *message {
 	m := s.buildMessage(worst, alert.Delivery{LastDue: worst.Notification})
 	m.key += "/missed"
 	m.id += "/missed"
-	lines := []string{"These alerts were raised and resolved while this receiver was unreachable. " +
-		"Run `witnessctl alert show ID` for details. Most recent alerts:"}
+	lines := []string{
+		"These alerts were raised and resolved while this receiver was unreachable.",
+		"Run `witnessctl alert show ID` for details. Most recent alerts:",
+	}
 	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
 		rootCause := textutil.TruncateName(a.RootCause)
 		lines = append(lines,

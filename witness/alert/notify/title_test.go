@@ -27,3 +27,14 @@ func TestTitlesFitAndTheBodyKeepsTheRest(t *testing.T) {
 		}
 	}
 }
+
+func TestBodyStartsWithAShortLine(t *testing.T) {
+	text := "cache is down. " + strings.Repeat("The device did not respond. ", 12) + "Check the device"
+	open := &alert.Alert{Stages: []alert.Stage{{Kind: alert.Failover}}}
+	open.Conditions = []alert.Condition{{Kind: alert.Failover, Text: text}}
+	m := &message{}
+	m.setText([]string{alert.Warning}, "a title", sender{}.bodyLines(open))
+	first, _, _ := strings.Cut(m.body, "\n")
+	must.Equal(t, first, "cache is down.")
+	must.Contain(t, m.body, "Check the device")
+}
