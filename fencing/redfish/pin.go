@@ -50,7 +50,7 @@ func (d *Device) pinningWarnings(others []listedSystem) []string {
 		}
 		reasons = append(reasons, err.Error())
 	}
-	problem := "Quorate cannot verify that this fence device controls the right machine"
+	problem := "Quorate would not notice if this fence device no longer controlled the right machine"
 	if len(reasons) > 0 {
 		problem += ". The configured " + strings.Join(reasons, ". The configured ")
 	}

@@ -169,7 +169,7 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	reported := s.switchOver(t)
 	lab.WaitText(t, lab.DefaultTimeout, func(ctx context.Context) (string, error) {
 		return s.TryCtl(ctx, "switchover", "shop", "--dry-run")
-	}, "downtime of each earlier switchover or failover: "+textutil.FormatAge(reported))
+	}, "downtime of the last switchovers: "+textutil.FormatAge(reported))
 	pooled.requireNoErrors(t, "the switchover")
 	for _, c := range sessions {
 		c.waitForWrite(t)

@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
@@ -336,7 +337,7 @@ func writeExecutionForecast(w io.Writer, body *api.ExecutionBody) {
 		if s.Outcome.Text != "" {
 			current = " (now: " + s.Outcome.Text + ")"
 		}
-		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Description, current)
+		fmt.Fprintln(w, usererror.Wrap(fmt.Sprintf("  %-24s %s%s", s.ID, s.Description, current)))
 	}
 	for _, f := range e.Preconditions {
 		result := string(f.Verdict)
@@ -372,8 +373,12 @@ func writeClusterImpact(w io.Writer, e *api.Execution, f api.PlanForecast) {
 	if target.RTO != 0 {
 		rto = fmt.Sprintf(" (RTO %s)", target.RTO)
 	}
-	fmt.Fprintf(w, "Cluster %s%s\n  downtime of each earlier switchover or failover: %s%s\n",
-		f.Cluster, move, formatDurations(f.Outages), rto)
+	changes := "switchovers"
+	if e.Mode == recovery.ModeFailover {
+		changes = "failovers"
+	}
+	fmt.Fprintf(w, "Cluster %s%s\n  downtime of the last %s: %s%s\n",
+		f.Cluster, move, changes, formatDurations(f.Outages), rto)
 	if f.TargetLag == nil {
 		return
 	}
