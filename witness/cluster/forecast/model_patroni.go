@@ -145,6 +145,11 @@ func (patroniModel) commitPause(p *Predictor, f *cluster.Failure) time.Duration 
 	return pause
 }
 
+// isSynchronous does not rule out data loss while the /sync key may be out of date.
+func (m patroniModel) isSynchronous(t *trial) bool {
+	return m.defaultModel.isSynchronous(t) && !patroni.MayCommitWithoutStandbys(&t.before.State.Registry, t.original)
+}
+
 // checkCanCommit applies synchronous_mode_strict, with which Patroni never falls back to
 // asynchronous replication.
 func (patroniModel) checkCanCommit(p *Predictor, f *cluster.Failure, primary string) error {
@@ -176,7 +181,7 @@ func (patroniModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
 		return nil, false
 	}
 	profile = fmt.Append(profile, keys.Settings, keys.Sync.Quorum, keys.Sync.Leader == c.Primary, state.QuorumCommit,
-		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, failsafeMemory(s, c)), len(p.synchronousStandbys()))
+		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, failsafeMemory(s, c)), patroni.MayCommitWithoutStandbys(&s.Registry, c))
 	for _, spec := range c.Spec.Members {
 		m := c.MemberNamed(spec.Name)
 		// Whether a member on another timeline can be promoted depends on its position.

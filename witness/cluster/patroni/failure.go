@@ -22,16 +22,19 @@ func (Kind) CheckSuccessor(view cluster.View, c *cluster.Cluster, failure *clust
 	return failure.NoSuccessorError()
 }
 
-// SynchronousStandbys returns the standbys that Patroni's /sync key names, or nil if commits may
-// not wait for them. Forecasts and the check of standby placement use them to tell whether a failure
-// could lose acknowledged commits.
+// SynchronousStandbys returns the standbys that Patroni's /sync key names, or nil if commits do not
+// wait for a standby with the current settings. Forecasts and the check of standby placement use
+// them to tell whether a failure could lose acknowledged commits.
 func (Kind) SynchronousStandbys(s *cluster.Registry, c *cluster.Cluster) []string {
 	keys := readKeys(s, c, "config", "sync")
 	if checkSyncSettings(keys.Settings) != nil || ignoresQuorumMode(c, keys.Settings) {
 		return nil
 	}
-	if isSyncKeyStale(s, c) || StateOf(c).CommitChange != nil {
-		return nil
-	}
 	return keys.Sync.Standbys
+}
+
+// MayCommitWithoutStandbys reports whether the primary may not be waiting for the standbys in the
+// /sync key, because Patroni has restarted or a change of its settings is unconfirmed.
+func MayCommitWithoutStandbys(s *cluster.Registry, c *cluster.Cluster) bool {
+	return isSyncKeyStale(s, c) || StateOf(c).CommitChange != nil
 }

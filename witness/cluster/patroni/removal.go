@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // CheckMemberRemovals refuses to remove or move a member that may be running as a primary that the
@@ -21,11 +22,16 @@ func (Kind) CheckMemberRemovals(s *cluster.Registry, c *cluster.Cluster, next *c
 	if isRestored {
 		cause = "the witnesses were restored from a backup"
 	}
+	blocksPromotion := func(member cluster.MemberSpec) bool {
+		h := s.Host(member.Host)
+		isRunningAfterFencing := h.Fenced && h.SignOfLife != message.None
+		return isRunningAfterFencing || mayRunAsPrimary(s, c, member)
+	}
 	for _, member := range c.Spec.Members {
 		stillBlocksPromotion := slices.ContainsFunc(next.Members, func(kept cluster.MemberSpec) bool {
-			return kept.Host == member.Host && mayRunAsPrimary(s, c, kept)
+			return kept.Host == member.Host && blocksPromotion(kept)
 		})
-		if mayRunAsPrimary(s, c, member) && !stillBlocksPromotion {
+		if blocksPromotion(member) && !stillBlocksPromotion {
 			return entry.Refusedf("config.primary",
 				"cannot remove %s from cluster %s or move it to another host. The witnesses cannot rule out that it "+
 					"is the primary, because %s. Connect its Patroni to the witnesses, or run `witnessctl fence off "+
