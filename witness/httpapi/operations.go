@@ -572,7 +572,7 @@ func (a *API) operationTable() map[string][]operation {
 				urgent:     true,
 				routine:    true,
 				register:   serveJSON(a.renewLease),
-				summary:    "Renew a member's registration and any lease, report its status, and get its next action",
+				summary:    "Send a member's heartbeat, which also renews the lease if the member holds it",
 			},
 			{
 				id:         "renew-all",

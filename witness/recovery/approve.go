@@ -103,7 +103,7 @@ func (b *State) CheckApproval(e *Execution, s *Step, c SubmitApproval, now entry
 	a := c.Approval
 	switch {
 	case s.Kind != StepApprove:
-		return entry.Errorf(entry.CodeInvalid, "step %s of execution %d is not an approval step", s.ID, e.ID)
+		return entry.Errorf(entry.CodeInvalid, "step %q of execution %d is not an approval step", s.ID, e.ID)
 	case s.ID == AlertAckStepID:
 		return entry.Errorf(entry.CodeInvalid, "execution %d is an alert drill and cannot be approved. "+
 			"Acknowledge its test alert with `witnessctl alert ack ID`", e.ID)
@@ -147,7 +147,7 @@ func (b *State) checkApprover(execution *Execution, step *Step, cmd SubmitApprov
 	switch {
 	case now > step.Started.Add(step.EffectiveTimeout()):
 		return entry.Refusedf("approval.expired",
-			"approval step %s of execution %d has expired and can no longer be approved", step.ID, execution.ID)
+			"approval step %q of execution %d has expired and can no longer be approved", step.ID, execution.ID)
 	case isSameUser(execution.Who, execution.OnBehalfOf):
 		explanation := b.clusters.SelfApprovalReason(requestBy(execution.Who, execution.OnBehalfOf), approver)
 		return entry.Refuse("approval.two-person", message.New("approval.own-execution",

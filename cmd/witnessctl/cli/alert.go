@@ -141,13 +141,13 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	}
 	for _, c := range al.Conditions {
 		if slices.Contains(body.Cleared, c.Subject) {
-			writeLinesf(w, "[cleared] %s (%s)\n", c.Describe(), c.Kind)
+			writeLinesf(w, "[cleared] %s (alert kind: %s)\n", c.Describe(), c.Kind)
 			fmt.Fprintln(w, "    This condition is no longer detected. "+
 				"The alert is resolved when all of its conditions have stayed cleared for `alerts.resolve_after` "+
 				"(default 1m). A flapping alert takes longer.")
 			continue
 		}
-		writeLinesf(w, "%s (%s)\n", c.Describe(), c.Kind)
+		writeLinesf(w, "%s (alert kind: %s)\n", c.Describe(), c.Kind)
 		if al.IsOpen() {
 			fmt.Fprintf(w, "    If no action is taken: %s\n", c.IfIgnored)
 			doctor.WriteRemedies(w, c.NextSteps)

@@ -43,6 +43,7 @@ func writeFindings(w io.Writer, findings []api.Finding, decisive string) {
 		rule := f.Rule
 		if rule == decisive {
 			rule += " *"
+			t.head[0] = "Rule (* deciding)"
 		}
 		t.add(rule, f.Verdict, orDash(f.Inputs), f.Text)
 	}

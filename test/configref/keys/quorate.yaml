@@ -1315,7 +1315,7 @@
   typical: true
   example: shop
 - key: external_records[].pool
-  text: The pool whose targets the record points to.
+  text: The name of an entry in `pools`. The record gets the addresses that this pool currently serves.
   example: www
 - key: external_records[].ttl
   text: The TTL of the record.

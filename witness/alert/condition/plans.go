@@ -52,7 +52,7 @@ func executionConditions(v witness.View) (out []alert.Condition) {
 			// The approval step of this execution is the acknowledgment of its test alert.
 		case len(approvalSteps) > 0:
 			c := withSteps(alert.NewCondition(alert.ApprovalPending, fmt.Sprint("execution/", e.ID),
-				"recovery plan %[2]s is waiting for approval at step %[3]s (execution %[1]d)",
+				"recovery plan %[2]s is waiting for approval at step %[3]q (execution %[1]d)",
 				e.ID, e.Plan, approvalSteps[0]),
 				api.Remedy{Text: "review the execution:", Command: showCommand()},
 				api.Remedy{

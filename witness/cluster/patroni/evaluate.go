@@ -94,7 +94,7 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 	if !awaitsRaceWinner(eval.View.State, c) || vacantFor < electionTimeout(c) {
 		return
 	}
-	inputs := fmt.Sprintf("eligible=%s since=%s", strings.Join(eligible, ","), textutil.FormatAge(vacantFor))
+	inputs := fmt.Sprintf("eligible=%s since=%s", formatEligible(eligible), textutil.FormatAge(vacantFor))
 	eval.AddFinding("race.won", health.No, inputs, "no member has acquired the leader key within the expected time")
 	advice := ineligible
 	if len(eligible) > 0 {

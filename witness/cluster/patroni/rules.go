@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -68,8 +69,13 @@ func checkCandidateExists(s *cluster.Registry, c *cluster.Cluster) (bool, health
 	}
 	return ok, health.Finding{
 		Rule: "candidate.exists", Verdict: health.VerdictOf(ok), Text: text,
-		Inputs: fmt.Sprintf("eligible=%s ineligible=%s", strings.Join(eligible, ","), strings.Join(ineligible, "; ")),
+		Inputs: fmt.Sprintf("eligible=%s ineligible=[%s]", formatEligible(eligible), strings.Join(ineligible, "; ")),
 	}
+}
+
+// formatEligible formats the names of the eligible members as an input of a rule.
+func formatEligible(members []string) string {
+	return textutil.OrDefault(strings.Join(members, ","), "none")
 }
 
 // checkCandidateConnected reports whether the witnesses are in contact with a replica that could

@@ -69,9 +69,7 @@ func (k *KeyManager) Run(ctx context.Context) error {
 			cancel()
 		}
 		if err != nil && ctx.Err() == nil && !isExpectedError(err) {
-			k.log.Warn("cannot distribute or update the encryption key for stored secrets. "+
-				"This witness retries automatically",
-				"err", err)
+			k.log.Warn("cannot update the encryption of stored secrets. This witness will try again", "err", err)
 		}
 		if err == nil && cmd == nil {
 			retry.Sleep(ctx, idlePause)

@@ -108,10 +108,10 @@ func (c *Config) prepareMove(ctx context.Context, task api.Task, expiry time.Tim
 		return move, err
 	}
 	if sim.before.memberForNode(move.localNode, task.Members) != task.Target.Member {
-		return move, fmt.Errorf("the Pacemaker node %s does not match the step's target, member %s. Check that the "+
-			"member's `node_id` in the Quorate configuration equals its corosync node ID. Also check `host` in this "+
-			"host's agent.yaml",
-			move.localNode, task.Target.Member)
+		return move, fmt.Errorf("the step is meant for member %s, but this agent runs on the Pacemaker node %s. "+
+			"Check `host` in agent.yaml. Also check that the member's `node_id` in the Quorate configuration "+
+			"equals its corosync node ID",
+			task.Target.Member, move.localNode)
 	}
 	if err := c.checkResourcesMovable(sim.before); err != nil {
 		return move, err

@@ -124,7 +124,8 @@ export function Drills({ params }) {
         Drill: r => r.drill,
         Result: renderVerdict,
         'Recovery time': r => r.measured && formatDuration(r.recovery_time),
-        'Data loss': r => r.loss_measured && `${formatCount(r.lost_transactions ?? 0, 'transaction')}, ${formatDuration(r.lost_time)}`,
+        'Data loss': r =>
+          r.loss_measured && `${formatCount(r.lost_transactions ?? 0, 'transaction')}, ${formatDuration(r.lost_time)}`,
         Report: r => wasExecuted(r) && reportLink(r.id),
       }} />
       ${

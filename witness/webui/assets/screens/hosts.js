@@ -42,7 +42,8 @@ export function Hosts({ params }) {
           Fencing: h =>
             html`<${Status} tone=${fenceableTones[h.fenceable]}>${fenceableLabels[h.fenceable]}<//>${renderWarnings(h.warnings)}`,
           'Fence devices': h => joinFirst(h.devices, d => link(withQuery('#/devices', { q: d.device }), d.device)),
-          Simulation: h => link(withQuery('#/topology', { q: h.cluster, lose: `host:${h.name}` }), `What if ${h.name} fails?`),
+          Simulation: h =>
+            link(withQuery('#/topology', { q: h.cluster, lose: `host:${h.name}` }), `What if ${h.name} fails?`),
         }} />`}<//>`}<//>`
 }
 
