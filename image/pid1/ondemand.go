@@ -133,7 +133,7 @@ func readProgramSection(program ondemand.Program, dir, version string, read func
 func (t *trybootLoader) readProgram(program ondemand.Program, read func(io.Reader) error) error {
 	part := t.findVersion(t.running)
 	if part == 0 {
-		return errors.New("no partition of the SD card holds the running version")
+		return errors.New("the system image from which the appliance booted is no longer on the SD card")
 	}
 	if err := os.MkdirAll(systemDir, 0o700); err != nil {
 		return err

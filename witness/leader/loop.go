@@ -139,7 +139,7 @@ func (l *Loop) proposeAsLeader(ctx context.Context, about string, cmd entry.Comm
 		}
 		about = decisionCmd.Decision.Cluster + " " + decisionCmd.Decision.Rule
 	}
-	l.Log.Warn("an automatic update was not confirmed. The Raft leader will retry it if it is still needed. "+
+	l.Log.Warn("a write to the Raft log failed or is unconfirmed. It will be retried if it is still needed. "+
 		"If this warning keeps appearing, run `witnessctl doctor`",
 		"about", about,
 		"command", witness.CommandName(cmd), "err", err)

@@ -1174,7 +1174,7 @@
   default: ordered
   example: all
 - key: pools[].failback
-  text: "When DNS switches back to a preferred target that has recovered. With `auto`, it switches immediately. With `delayed`, it waits for `failback_after`. With `manual`, it waits for an operator's request."
+  text: "Controls when DNS switches back to a preferred target that has recovered. With `auto`, it switches immediately. With `delayed`, it waits for `failback_after`. With `manual`, it waits for an operator's request."
   values: [auto, delayed, manual]
   default: auto
   example: delayed

@@ -377,8 +377,8 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 	reportedAfterEpoch := c.LacksLivePrimary() && other.Report.After == c.Epoch
 	isPositionKnown := len(otherPosition) > 0 && (other.Session != 0 || reportedAfterEpoch)
 	if !isPositionKnown {
-		return errors.New(other.Member + " has not reported its replication position. " +
-			"It may have an acknowledged write that no other replica has")
+		return errors.New("it could lack acknowledged writes that only " + other.Member + " has received. " +
+			other.Member + " has not reported its replication position")
 	}
 
 	isOtherAhead := other.Report.hasAllDataOf(&candidate.Report) && !candidate.Report.hasAllDataOf(&other.Report)

@@ -244,7 +244,7 @@ func TestAReplicaThatNeverReportedReplication(t *testing.T) {
 	env.expectRenewal("db/b", replicaReport(10, 1, 0), api.LeaseActionFollow)
 	env.expireSessions("db/c")
 	env.expireAndFence("db/a")
-	env.expectPrimary("db", "a", "c has not reported its replication position. It may have an acknowledged write")
+	env.expectPrimary("db", "a", "only c has received. c has not reported its replication position")
 	env.expectAcquire("db/c", replicaReport(11, 0, 0), "")
 	env.expectPrimary("db", "a", "Its replication position is h:10, but c is at h:11")
 }

@@ -58,7 +58,7 @@ func TestAReplicaWithoutItsAgentMayStillReplicate(t *testing.T) {
 	env.expectAcquire("db/a", replicaReport(10, 0, 1), "holds")
 	env.expectRenewal("db/a", primaryReport(11, api.ModeSync, 2), api.LeaseActionServe)
 	env.expectRenewal("db/b", replicaReport(11, 2, 1), api.LeaseActionFollow)
-	env.expectPrimary("db", "a", "c has not reported its replication position. It may have an acknowledged write")
+	env.expectPrimary("db", "a", "only c has received. c has not reported its replication position")
 }
 
 func TestAnEmptyPrimaryKeepsItsHighWaterMark(t *testing.T) {
