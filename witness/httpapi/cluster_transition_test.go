@@ -39,7 +39,7 @@ func TestFailoverStoresItsRuleResultsAndEvents(t *testing.T) {
 		slices.Contains(run.Rules, api.Finding{
 			Rule:    "candidate.exists",
 			Verdict: health.Yes,
-			Inputs:  "eligible=pg2,pg3 ineligible=",
+			Inputs:  "eligible=pg2,pg3 ineligible=[]",
 			Text:    "pg2 and pg3 can take over from pg1",
 		}), true, run.Rules)
 	var phases, events []string

@@ -181,7 +181,8 @@ func (patroniModel) appendProfile(p *Predictor, profile []byte) ([]byte, bool) {
 		return nil, false
 	}
 	profile = fmt.Append(profile, keys.Settings, keys.Sync.Quorum, keys.Sync.Leader == c.Primary, state.QuorumCommit,
-		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, failsafeMemory(s, c)), patroni.MayCommitWithoutStandbys(&s.Registry, c))
+		state.FailsafeAt != 0, p.ageUpTo(state.FailsafeAt, failsafeMemory(s, c)),
+		patroni.MayCommitWithoutStandbys(&s.Registry, c))
 	for _, spec := range c.Spec.Members {
 		m := c.MemberNamed(spec.Name)
 		// Whether a member on another timeline can be promoted depends on its position.
