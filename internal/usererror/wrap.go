@@ -45,18 +45,18 @@ func Wrap(line string) string {
 
 // Break splits text at spaces into parts of at most width characters. It prefers the end of a
 // sentence, and then the end of a clause. Each part after the first starts with [WrapMark], and
-// leaves room for a margin of the given number of characters.
+// allows for a margin of the given number of characters.
 func Break(text string, width, margin int) []string {
 	var parts []string
-	mark, room := "", width
-	for utf8.RuneCountInString(text) > room {
-		at := findBreak(text, room)
+	mark, limit := "", width
+	for utf8.RuneCountInString(text) > limit {
+		at := findBreak(text, limit)
 		if at < 0 {
 			break
 		}
 		parts = append(parts, mark+text[:at])
 		text = text[at+1:]
-		mark, room = WrapMark, width-margin-len(WrapMark)
+		mark, limit = WrapMark, width-margin-len(WrapMark)
 	}
 	return append(parts, mark+text)
 }
@@ -75,9 +75,9 @@ func continuationIndent(line string) int {
 }
 
 // findBreak returns the index of the space at which text is best broken, so that the first part has
-// at most room characters. If the first word is longer than that, it returns the space after that
+// at most limit characters. If the first word is longer than that, it returns the space after that
 // word. It returns -1 if text cannot be broken.
-func findBreak(text string, room int) int {
+func findBreak(text string, limit int) int {
 	sentence, clause, word := -1, -1, -1
 	column, inCommand := -1, false
 	for i, r := range text {
@@ -89,7 +89,7 @@ func findBreak(text string, room int) int {
 		if inCommand || !isBreakable(text, i) {
 			continue
 		}
-		if column > room {
+		if column > limit {
 			if word < 0 {
 				return i
 			}
@@ -97,9 +97,9 @@ func findBreak(text string, room int) int {
 		}
 		word = i
 		switch last := text[i-1]; {
-		case last == '.' && column >= room*minSentenceWidth/Width && endsProse(text[:i], text[i+1:]):
+		case last == '.' && column >= limit*minSentenceWidth/Width && endsProse(text[:i], text[i+1:]):
 			sentence = i
-		case strings.IndexByte(":;,", last) >= 0 && column >= room*minClauseWidth/Width:
+		case strings.IndexByte(":;,", last) >= 0 && column >= limit*minClauseWidth/Width:
 			clause = i
 		}
 	}
