@@ -16,12 +16,14 @@ import (
 	"github.com/quorate/quorate/internal/logqueue"
 	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/metrics"
 )
 
 // version is set by the build.
 var version = "dev"
 
 func main() {
+	metrics.DisableHeapSampling()
 	if filepath.Base(os.Args[0]) == cli.ProgramName { // On the appliance, witnessctl is a link to witnessd.
 		cli.Main(version)
 	}

@@ -80,15 +80,16 @@ type programs struct{ witness, nextWitness, agent string }
 // buildPrograms compiles everything in advance, so that the source tree may change during the run.
 func buildPrograms(t *testing.T, withUpgrade bool) (p programs) {
 	clock, bgp := lab.AdjustableClock(t), lab.Build(t, "cmd/witness-bgp")
+	histories := shortHistories(t)
 	buildWitness := func(version string, overlays ...lab.Overlay) string {
 		dir := filepath.Join(lab.ModuleRoot(t), "out", "lab", "bin", "soak-"+version)
 		lab.LocalHost(t).Run(t, "install", "-D", "-t", dir, bgp)
-		return lab.BuildWith(t, dir, version, "cmd/witnessd", overlays...)
+		return lab.BuildWith(t, dir, version, "cmd/witnessd", append(overlays, clock, histories)...)
 	}
-	p.witness = buildWitness("dev", clock)
+	p.witness = buildWitness("dev")
 	p.agent = lab.BuildWith(t, filepath.Dir(p.witness), "dev", "cmd/witness-agent", clock)
 	if withUpgrade {
-		p.nextWitness = buildWitness("next", clock, lab.NextFeatureLevel(t))
+		p.nextWitness = buildWitness("next", lab.NextFeatureLevel(t))
 	}
 	return p
 }

@@ -69,8 +69,6 @@ func TestSoak(t *testing.T) {
 	defer r.writeSummary(t, r.startSampling(t))
 	r.logProgress("Testing the fence devices. The logs are in %s.", r.lab.LogDir())
 	r.testFenceDevices(t)
-	r.logProgress("Filling the histories of the witnesses.")
-	r.fillHistories(t)
 	r.enableFeatures(t)
 	r.recoverAndVerify(t, r.started)
 

@@ -9,10 +9,23 @@ import (
 	"net/http/pprof"
 	"os"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"time"
 )
 
 const profilerSocket = "pprof.sock" // It is in the data directory.
+
+// DisableHeapSampling stops the Go runtime from sampling allocations, unless GODEBUG sets
+// memprofilerate. Call it at the start of main. The heap profile is then almost empty.
+//
+// The runtime keeps a record for each distinct call stack that it has sampled, and never frees it.
+// The recursive code of a witness has so many distinct stacks that these records grow for days.
+func DisableHeapSampling() {
+	if !strings.Contains(os.Getenv("GODEBUG"), "memprofilerate=") {
+		runtime.MemProfileRate = 0
+	}
+}
 
 // ServeProfiler serves net/http/pprof until ctx is done, on a Unix socket that only the owner of
 // the data directory can open. It only logs errors, because a witness works without the profiler.

@@ -1,0 +1,44 @@
+package soak
+
+import (
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/quorate/quorate/test/lab"
+)
+
+// historyLimits lists the constants that limit the histories of a witness, and their values in the
+// soak test. With the real values, the histories would grow for days, which looks like a leak. With
+// these values, they are full within the warm-up, and the rest of the run tests their eviction.
+var historyLimits = []struct{ file, constant, value string }{
+	{"witness/entry/log.go", "retainedEvents", "400"},
+	{"witness/alert/state.go", "maxStoredAlerts", "15"},
+	{"witness/cluster/registry.go", "keepActions", "15"},
+	{"witness/cluster/registry.go", "keepRequests", "15"},
+	{"witness/cluster/registry.go", "keepTransitions", "5"},
+	{"witness/cluster/registry.go", "keepFindings", "2"},
+	{"witness/recovery/apply.go", "maxFinishedExecutions", "8"},
+	{"witness/recovery/synthetic/client.go", "retentionTime", "5 * time.Minute"},
+	{"witness/leader/compact.go", "minHistoryAge", "2 * time.Minute"},
+	{"witness/leader/compact.go", "minHistoryRevisions", "300"},
+	{"witness/httpapi/watch.go", "maxETagHistory", "256"},
+}
+
+// shortHistories returns an overlay that applies historyLimits.
+func shortHistories(t testing.TB) lab.Overlay {
+	t.Helper()
+	overlay := lab.Overlay{}
+	for _, limit := range historyLimits {
+		path := filepath.Join(lab.ModuleRoot(t), limit.file)
+		if overlay[path] == "" {
+			overlay[path] = lab.ReadFile(t, path)
+		}
+		definition := regexp.MustCompile(`(?m)^((?:const |\t)` + limit.constant + ` += ).*$`)
+		if len(definition.FindAllString(overlay[path], -1)) != 1 {
+			t.Fatalf("%s does not define %s exactly once; update historyLimits", limit.file, limit.constant)
+		}
+		overlay[path] = definition.ReplaceAllString(overlay[path], "${1}"+limit.value)
+	}
+	return overlay
+}
