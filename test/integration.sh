@@ -37,9 +37,10 @@ prepare_chroot() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/roo
 
 # print_failures prints the last ten messages of each failed test in a log of `go test -v`. Only the
 # first line of a message is printed, and the logs of servers are skipped, so that they cannot hide the
-# cause of a failure.
+# cause of a failure. After a timeout, it also prints the tests that were still running.
 print_failures() {
 	awk '
+		/^panic: test timed out/, /^$/ { print "  " $0 }
 		/^=== (RUN|NAME|CONT) / { test = $3 }
 		/^ +[a-z0-9_]+\.go:[0-9]+: --- end of / { next }
 		/^ +[a-z0-9_]+\.go:[0-9]+: / { messages[test, ++count[test]] = substr($0, 1, 400) }
@@ -92,8 +93,11 @@ versioned=$(find_packages test/patroni test/recovery/postgresdriver test/pairs/v
 	dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
 
-# enable_full_run selects the long form of the tests, unless QUORATE_FULL is set, and verbose output.
-enable_full_run() { export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v"; }
+# enable_full_run selects the long form of the tests, unless QUORATE_FULL is set, and verbose output. It
+# also raises the time limit of a part, because some parts take more than an hour on two CPU cores.
+enable_full_run() {
+	export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" PART_TIMEOUT="${PART_TIMEOUT:-4h}"
+}
 
 # default_to_serial runs one part at a time, unless AT_A_TIME is set.
 default_to_serial() { export AT_A_TIME="${AT_A_TIME:-1}"; }
@@ -118,11 +122,11 @@ pacemaker)
 tenants)
 	found=./test/security
 	TESTS=${TESTS:-TestTenant.*}
-	export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v"
+	enable_full_run
 	;;
 api)
 	found=./test/api
-	export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v"
+	enable_full_run
 	;;
 pairs)
 	found=$(find_packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/selffence)
@@ -153,7 +157,6 @@ routing)
 storage)
 	found=$(find_packages test/storage)
 	enable_full_run
-	export PART_TIMEOUT="${PART_TIMEOUT:-2h}"
 	# Ceph uses all CPU cores. Alongside it, the witnesses of the CTDB and Galera campaigns miss lease
 	# renewals, which moves a lease that those campaigns expect to stay.
 	later_packages='/storage/(cephfence|cephfailover|stretch) '
@@ -170,7 +173,7 @@ disasters)
 	found=$(find_packages test/disasters)
 	enable_full_run
 	default_to_serial
-	export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}" PART_TIMEOUT="${PART_TIMEOUT:-4h}"
+	export QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}"
 	;;
 peers) found=$versioned ;;
 others) found=$others ;;
