@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -155,12 +154,11 @@ func (v *faultyVM) getWithRetry(path string) (answer string) {
 // success.
 func (v *faultyVM) injectFault(command string) {
 	v.t.Helper()
-	c, err := net.Dial("unix", v.injectorSocket)
-	if err == nil {
-		_, err = fmt.Fprintln(c, command)
-		err = errors.Join(err, c.Close())
-	}
-	must.NoError(v.t, err)
+	c := must.Get(net.Dial("unix", v.injectorSocket))(v.t)
+	// The serial port accepts only a few bytes at a time, and QEMU discards the rest if the client
+	// disconnects before it has read them.
+	defer c.Close()
+	must.Get(fmt.Fprintln(c, command))(v.t)
 	v.waitForConsole("faultinjector: " + command + ": <nil>")
 }
 
