@@ -111,6 +111,8 @@ func TestWebChecks(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		case "/slow":
 			<-r.Context().Done()
+			// A return would send status 200, which a TLS client can still read while it disconnects.
+			panic(http.ErrAbortHandler)
 		default:
 			fmt.Fprintf(w, "host %s is fine", r.Host)
 		}
