@@ -142,6 +142,8 @@ func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error
 	}
 	s.values = [...]float64{
 		readMetric("go_memstats_next_gc_bytes") / mebibyte, // The goal grows with the live heap.
+		// The resident memory can hide a leak, because it shrinks when Linux evicts pages of the program.
+		(readMetric("go_memstats_sys_bytes") - readMetric("go_memstats_heap_released_bytes")) / mebibyte,
 		readMetric("process_resident_memory_bytes") / mebibyte,
 		readMetric("go_goroutines"),
 		readMetric("process_open_fds"),
