@@ -90,7 +90,7 @@ func TestGrowthIsDetected(t *testing.T) {
 		for i, r := range resources {
 			var samples []sample
 			for n := range count {
-				s := sample{at: atSecond(30 * n), process: fmt.Sprint(n / c.restartEvery), role: "follower"}
+				s := sample{at: atSecond(10 * n), process: fmt.Sprint(n / c.restartEvery), role: "follower"}
 				if n >= c.leaderFrom {
 					s.role = "leader"
 				}

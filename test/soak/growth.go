@@ -10,9 +10,8 @@ import (
 )
 
 const (
-	// warmUp is the time after the start of a process in which its samples are ignored. In this time,
-	// its histories and caches fill up.
-	warmUp = 15 * time.Minute
+	// warmUp is the time after the start of a process in which its samples are ignored.
+	warmUp = 5 * time.Minute
 	// minSamples is the least number of samples from which a trend is derived.
 	minSamples = 36
 )

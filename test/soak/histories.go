@@ -10,7 +10,7 @@ import (
 
 // historyLimits lists the constants that limit the histories of a witness, and their values in the
 // soak test. With the real values, the histories would grow for days, which looks like a leak. With
-// these values, they are full within the warm-up, and the rest of the run tests their eviction.
+// these values, they fill up much sooner, so a long run also tests the removal of old entries.
 var historyLimits = []struct{ file, constant, value string }{
 	{"witness/entry/log.go", "retainedEvents", "400"},
 	{"witness/alert/state.go", "maxStoredAlerts", "15"},
