@@ -22,7 +22,8 @@ func TestWindows(t *testing.T) {
 		{"Sun 02:30-04:00 Europe/Berlin", "2027-03-27 00:00", "2027-03-28 01:00", "2027-03-28 02:00"},
 		// This hour occurs twice.
 		{"Sun 02:00-03:00 Europe/Berlin", "2027-10-30 00:00", "2027-10-31 00:00", "2027-10-31 02:00"},
-		// These two zones have kept their summer time since IANA's releases 2026b and 2026c.
+		// These zones have kept their summer time since 2026. IANA's release 2026f knows all three.
+		{"02:00-04:00 America/Winnipeg", "2027-01-20 00:00", "2027-01-20 07:00", "2027-01-20 09:00"},
 		{"02:00-04:00 America/Vancouver", "2027-01-20 00:00", "2027-01-20 09:00", "2027-01-20 11:00"},
 		{"02:00-04:00 America/Edmonton", "2027-01-20 00:00", "2027-01-20 08:00", "2027-01-20 10:00"},
 	} {
