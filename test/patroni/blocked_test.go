@@ -71,7 +71,7 @@ func TestUnreachableBMCBlocksFailover(t *testing.T) {
 	for _, p := range run.Phases {
 		phaseTexts.WriteString(p.Text + "\n")
 	}
-	if !strings.Contains(phaseTexts.String(), "alice confirmed") ||
+	if !strings.Contains(phaseTexts.String(), "as confirmed by alice") ||
 		!strings.Contains(phaseTexts.String(), "pulled both power cords") {
 		t.Errorf("the history does not record who confirmed and why:\n%s", phaseTexts.String())
 	}
