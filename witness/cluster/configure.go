@@ -103,6 +103,9 @@ func (tx Tx) CheckReconfigure(cfg Config, specs []ClusterSpec) *entry.Error {
 				return err
 			}
 		}
+		if err := tx.State.checkRunningFencedKept(c, spec); err != nil {
+			return err
+		}
 	}
 	if err := tx.State.checkStorageDevicesKept(cfg); err != nil {
 		return err

@@ -42,6 +42,15 @@ func (c *Cluster) mayBePrimary(member, hostName string) bool {
 	return c.ProtectsLeaderKey() && (primaryUnknown || wasPrimary)
 }
 
+// IsConfirmedOff reports whether a promotion in the cluster may rely on a host being fenced. After a
+// restore, the host must have been fenced again. A confirmation from the backup is not trusted,
+// because the host may have been running for months since then.
+func (s *Registry) IsConfirmedOff(c *Cluster, hostName string) bool {
+	h := s.Host(hostName)
+	isRestored := c.SettleUntil != 0
+	return h.Fenced && (!isRestored || h.FencedIndex > c.LastRelease.Index)
+}
+
 // trackFenced adds the member on a host that was just reported off to the FencedPrimaries of each
 // cluster in which it may have been primary. It must run before the primary is released, because
 // the cluster then no longer names that member.
@@ -225,6 +234,29 @@ func (s *Registry) CheckFencedHosts(c *Cluster, member string) *entry.Error {
 	}
 	return entry.Refuse(RuleHostRunning, message.New("promotion.fenced-host-running",
 		"cluster", c.Name, "host", f.Host, "sign", s.Host(f.Host).SignOfLife, "member", f.Member))
+}
+
+// checkRunningFencedKept refuses a configuration that would unblock a failover by removing, renaming
+// or moving a fenced primary whose host is running. The argument next must not be nil.
+//
+// While another member is the primary, the change is accepted, because no promotion is waiting. An
+// operator can then remove a host that was fenced long ago and now has another purpose.
+func (s *Registry) checkRunningFencedKept(c *Cluster, next *ClusterSpec) *entry.Error {
+	isFailingOver := c.LacksLivePrimary() || c.kind.Status(c).VoteMoving
+	disablesFencing := c.Traits().SinglePrimary && !s.protectsLeaderKey(next)
+	if !isFailingOver || disablesFencing {
+		return nil
+	}
+	for _, f := range c.FencedPrimaries {
+		if s.Host(f.Host).SignOfLife != message.None && hostOf(next, f.Member) != f.Host {
+			return entry.Refusedf("config.primary",
+				"cannot remove %s from cluster %s or move it to another host. "+
+					"It may still accept writes, because its host %s was fenced but is running. "+
+					"Run `witnessctl status` for the steps that unblock the failover",
+				f.Member, c.Name, f.Host)
+		}
+	}
+	return nil
 }
 
 // explainRunning adds the finding of CheckFencedHosts to a verdict.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
@@ -255,4 +256,64 @@ func TestWrongDeviceDoesNotVoidAnOperatorsConfirmation(t *testing.T) {
 	d.executeRequest(cluster.RequestFenceOn, "h1", "bmc")
 	d.contradictDevice()
 	d.MustApply(promoteStandby)
+}
+
+// A replica would otherwise be promoted while the removed member still runs as the primary.
+func TestRemovingARunningFencedPrimaryCannotUnblockAFailover(t *testing.T) {
+	for name, edit := range map[string]func(*cluster.ClusterSpec){
+		"removed": func(c *cluster.ClusterSpec) { c.Members = c.Members[1:] },
+		"renamed": func(c *cluster.ClusterSpec) { c.Members[0].Name = "pg0" },
+		"moved":   func(c *cluster.ClusterSpec) { c.Members[0].Host = "spare" },
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := losePrimary(t)
+			d.executeDecision("bmc")
+			d.answerProbe("h1")
+			cfg := d.Config()
+			spare := cfg.Hosts[1]
+			spare.Name = "spare"
+			spare.Addresses = []string{"192.0.2.99"}
+			cfg.Hosts = append(cfg.Hosts, spare)
+			edit(&cfg.Clusters[0])
+			change := witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}}
+			d.ExpectRejected(change, "h1 was fenced but is running")
+
+			d.executeRequest(cluster.RequestConfirmOff, "h1", "")
+			d.MustApply(change)
+			d.MustApply(promoteStandby)
+		})
+	}
+}
+
+// The host may have been powered on after the backup, and its member may have become the primary.
+func TestPowerOffFromABackupAllowsNoPromotion(t *testing.T) {
+	for _, kind := range []string{cluster.RequestConfirmOff, cluster.RequestFenceOff} {
+		t.Run(kind, func(t *testing.T) {
+			d := losePrimary(t)
+			d.executeDecision("bmc")
+			d.DoAtIndex(1<<40, d.RestoreCommand("w1"))
+			d.AdvanceTo(d.Now().Add(2 * time.Minute))
+			for lease, member := range map[int64]string{12: "pg2", 13: "pg3"} {
+				d.MustApply(cluster.LeaseGrant{ID: lease, TTL: 30})
+				d.MustApply(memlog.PutDemoKey("members/"+member, `{"role":"replica","state":"running"}`, lease))
+			}
+			promote := memlog.PutDemoKey("leader", "pg2", 12)
+			const blocked = "pg1 may still be the primary"
+			d.ExpectRejected(promote, blocked)
+			h := d.View().Health("demo")
+			if !strings.Contains(h.Reason, blocked) || !strings.Contains(fmt.Sprint(h.NextSteps), "confirm-off h1") {
+				t.Errorf("the status does not explain the block: %+v", h)
+			}
+			summary := witness.Evaluate(d.View(), "demo").Summary
+			if !strings.Contains(summary, "No replica is promoted") {
+				t.Errorf("the explanation contradicts the status: %s", summary)
+			}
+			cfg := d.Config()
+			cfg.Clusters[0].Members = cfg.Clusters[0].Members[1:]
+			d.ExpectRejected(witness.Configure{Config: cfg, ConfirmedLosses: []string{"demo"}}, "cannot remove pg1")
+
+			d.executeRequest(kind, "h1", "bmc")
+			d.MustApply(promote)
+		})
+	}
 }

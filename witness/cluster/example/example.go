@@ -35,7 +35,7 @@ func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.SettleUntil = entry.Ne
 // are fenced. Any of them could still be running as primary.
 func (Kind) CheckPromotion(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	for _, other := range c.Spec.Members {
-		if c.SettleUntil != 0 && other.Name != member && !s.Host(other.Host).Fenced {
+		if c.SettleUntil != 0 && other.Name != member && !s.IsConfirmedOff(c, other.Host) {
 			return entry.Refuse("promotion.restored",
 				message.New("promotion.may-still-run", "member", other.Name, "host", other.Host))
 		}

@@ -284,6 +284,7 @@ func storeReport(tx cluster.Tx, m *MemberUpdate) {
 			state.Latest.Graceful = state.Latest.Graceful || m.Release
 		}
 	}
+	state.trackRemovedReplica(replica, holdsLease, tx.State.Now)
 	if report.LostWrites != "" && report.LostWrites != previous.LostWrites {
 		text := message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", report.LostWrites)
 		uncertain := strings.HasPrefix(report.LostWrites, api.PossibleLossPrefix)

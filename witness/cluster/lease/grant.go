@@ -276,7 +276,7 @@ func checkReplicaCaughtUp(c *cluster.Cluster, member string) error {
 			return err
 		}
 	}
-	return nil
+	return state.checkHasWritesOfRemovedReplica(candidate)
 }
 
 // checkAgainstReplica returns an error if the candidate may lack writes that the member other has,
@@ -363,7 +363,7 @@ func checkHasReceivedWrites(c *cluster.Cluster, candidate, other *Replica) error
 // may be ahead then, because both replicas are still receiving writes.
 func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) error {
 	state := StateOf(c)
-	if !state.mayHaveAcknowledged(other) {
+	if !state.Latest.mayHaveAcknowledged(other) {
 		return nil
 	}
 	hasEveryWrite := candidate.Member == state.Latest.Member || state.isProvenComplete(candidate)
@@ -389,11 +389,11 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 	return nil
 }
 
-// mayHaveAcknowledged reports whether a replica may have acknowledged a synchronous write of the
-// latest primary. A session in that epoch is enough, because a replica can acknowledge writes
+// mayHaveAcknowledged reports whether a replica may have acknowledged one of these writes
+// synchronously. A session in their epoch is enough, because a replica can acknowledge writes
 // before it has reported that it replicates.
-func (r *State) mayHaveAcknowledged(replica *Replica) bool {
-	return r.Latest.Mode == api.ModeSync && replica.LastSessionEpoch >= r.Latest.Epoch
+func (w *LatestWrites) mayHaveAcknowledged(replica *Replica) bool {
+	return w.Mode == api.ModeSync && replica.LastSessionEpoch >= w.Epoch
 }
 
 // hasSentAllOf reports whether the candidate is the latest primary and still has everything that a
@@ -455,7 +455,7 @@ func checkPositionsFinal(s *cluster.Registry, c *cluster.Cluster, member string,
 			continue
 		}
 		followedLatestPrimary := other.LastFollowedEpoch >= latest.Epoch
-		if (isWithinTTL && followedLatestPrimary) || state.mayHaveAcknowledged(other) {
+		if (isWithinTTL && followedLatestPrimary) || state.Latest.mayHaveAcknowledged(other) {
 			return errors.New(other.Member + " has not reported its final replication position yet, " +
 				"and may have newer data")
 		}
@@ -493,7 +493,7 @@ func checkAllMembersReported(s *cluster.Registry, c *cluster.Cluster, member str
 	}
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
-		if spec.Name == member || isConfirmedOff(s, c, spec.Host) {
+		if spec.Name == member || s.IsConfirmedOff(c, spec.Host) {
 			continue
 		}
 		if err := checkOtherMemberReport(c, member, spec); err != nil {
@@ -564,14 +564,6 @@ func checkOtherMemberReport(c *cluster.Cluster, member string, otherSpec *cluste
 // isRestored reports whether the witnesses were restored from a backup, and no member of the
 // cluster has been promoted since.
 func isRestored(c *cluster.Cluster) bool { return c.SettleUntil != 0 }
-
-// isConfirmedOff reports whether a host is known to be off. After a restore, the host must have
-// been fenced again: a confirmation from the backup is not trusted, because the host may have been
-// running for months since then.
-func isConfirmedOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
-	h := s.Host(host)
-	return h.Fenced && (!isRestored(c) || h.FencedIndex > c.LastRelease.Index)
-}
 
 // hasAllHistories reports whether the primary has data in every replication history in which the
 // replica has data. It does not compare the amounts.

@@ -194,7 +194,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 		switch {
 		// After a restore from a backup, no member is promoted until every other member has
 		// reported or is confirmed off.
-		case isRestored(c) && StateOf(c).Replica(spec.Name).Session == 0 && !isConfirmedOff(s, c, spec.Host):
+		case isRestored(c) && StateOf(c).Replica(spec.Name).Session == 0 && !s.IsConfirmedOff(c, spec.Host):
 			builder.AddIneligible(spec, "has not reported since the witnesses were restored from a backup")
 			builder.AddStep("start the agent of "+spec.Name+". Or, "+
 				"if you have verified that its host is off and has no newer data than the other members, run:",

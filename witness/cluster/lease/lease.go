@@ -156,10 +156,18 @@ func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 func (k Kind) Reconfigure(tx cluster.Tx, c *cluster.Cluster) {
 	k.LeaseBase.Reconfigure(tx, c)
 	before, r := tx.State.Cluster(c.Name).Spec, editState(c)
-	r.Replicas = slices.DeleteFunc(r.Replicas, func(m Replica) bool {
-		old, next := before.Member(m.Member), c.Spec.Member(m.Member)
-		return old == nil || next == nil || old.Host != next.Host
-	})
+	isRemoved := func(m Replica) bool {
+		old := before.Member(m.Member)
+		return old == nil || !keepsMember(c.Spec, old)
+	}
+	reliableFrom := tx.State.Now.Add(max(TTL(before), TTL(c.Spec)))
+	for _, m := range r.Replicas {
+		if isRemoved(m) {
+			r.Latest.markRemoved(&m, reliableFrom)
+			r.Previous.markRemoved(&m, reliableFrom) // Previous applies again if this epoch stays unused.
+		}
+	}
+	r.Replicas = slices.DeleteFunc(r.Replicas, isRemoved)
 	// The settings of a new member are unknown, and could let it continue without the deciding vote.
 	r.Tiebreak.Verified = r.Tiebreak.Verified && len(r.Replicas) == len(c.Spec.Members)
 	// The operator accepted the loss for the data that the target had then. A target without a

@@ -1,8 +1,10 @@
 package lease
 
 import (
+	"errors"
 	"slices"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -44,7 +46,7 @@ func keepsMember(next *cluster.ClusterSpec, member *cluster.MemberSpec) bool {
 
 // mayBeUnknownPrimary reports whether a member may be running as the primary after a restore.
 func mayBeUnknownPrimary(s *cluster.Registry, c *cluster.Cluster, member *cluster.MemberSpec) bool {
-	if !isRestored(c) || isConfirmedOff(s, c, member.Host) {
+	if !isRestored(c) || s.IsConfirmedOff(c, member.Host) {
 		return false
 	}
 	replica := StateOf(c).Replica(member.Name)
@@ -55,11 +57,70 @@ func mayBeUnknownPrimary(s *cluster.Registry, c *cluster.Cluster, member *cluste
 // is missing on a replica of the next configuration.
 func mayHaveWritesThatOthersLack(c *cluster.Cluster, next *cluster.ClusterSpec, member string) bool {
 	state := StateOf(c)
-	if member == state.Latest.Member || !state.mayHaveAcknowledged(state.Replica(member)) {
+	if member == state.Latest.Member || !state.Latest.mayHaveAcknowledged(state.Replica(member)) {
 		return false
 	}
 	return slices.ContainsFunc(c.Spec.Members, func(other cluster.MemberSpec) bool {
 		isRemainingReplica := keepsMember(next, &other) && other.Name != state.Latest.Member
 		return isRemainingReplica && !state.isProvenComplete(state.Replica(other.Name))
 	})
+}
+
+// markRemoved records that a replica is being removed, if it may have acknowledged one of these
+// writes. The argument reliableFrom becomes [RemovedReplica.ReliableFrom].
+func (w *LatestWrites) markRemoved(replica *Replica, reliableFrom entry.Time) {
+	if replica.Member != w.Member && w.mayHaveAcknowledged(replica) {
+		w.RemovedReplica = RemovedReplica{Member: replica.Member, ReliableFrom: reliableFrom}
+	}
+}
+
+// needsPosition reports whether a report of the primary must be stored as RequiredPosition. A stored
+// position is replaced if the primary no longer has it, because no replica could then reach it.
+func (r *RemovedReplica) needsPosition(primary *MemberReport, now entry.Time) bool {
+	if r.Member == "" || now < r.ReliableFrom || !isHealthyPrimary(primary) {
+		return false
+	}
+	return !r.isReachedBy(primary.MinimalPosition())
+}
+
+// isReachedBy reports whether a position includes every write that the removed replica acknowledged.
+func (r *RemovedReplica) isReachedBy(position api.Position) bool {
+	return r.RequiredPosition != nil && position.Covers(r.RequiredPosition)
+}
+
+// trackRemovedReplica updates Latest.RemovedReplica after a member's report has been stored. One
+// replica that reaches the required position is enough, because checkAgainstReplica compares every
+// candidate with that replica. The state must come from editState.
+func (r *State) trackRemovedReplica(reporter *Replica, holdsLease bool, now entry.Time) {
+	removed := &r.Latest.RemovedReplica
+	if holdsLease && removed.needsPosition(&reporter.Report, now) {
+		removed.RequiredPosition = reporter.Report.MinimalPosition()
+	}
+	for i := range r.Replicas {
+		replica := &r.Replicas[i]
+		followsPrimary := replica.Member != r.Latest.Member && replica.LastFollowedEpoch >= r.Latest.Epoch
+		if followsPrimary && removed.isReachedBy(replica.HighWaterMark) {
+			*removed = RemovedReplica{}
+		}
+	}
+}
+
+// affectsRemovedReplica reports whether a call would set or reach [RemovedReplica.RequiredPosition].
+// Such a call must be written to the Raft log, because no failover is possible until then.
+func (m *MemberUpdate) affectsRemovedReplica(c *cluster.Cluster, now entry.Time) bool {
+	latest := &StateOf(c).Latest
+	if m.holdsLease(c) {
+		return latest.RemovedReplica.needsPosition(&m.Report, now)
+	}
+	return m.Report.Follows == latest.Epoch && latest.RemovedReplica.isReachedBy(m.Report.MinimalPosition())
+}
+
+// checkHasWritesOfRemovedReplica returns an error if the candidate may lack a synchronous write that
+// a removed replica has acknowledged.
+func (r *State) checkHasWritesOfRemovedReplica(candidate *Replica) error {
+	removed := r.Latest.RemovedReplica.Member
+	if removed == "" || candidate.Member == r.Latest.Member || r.isProvenComplete(candidate) {
+		return nil
+	}
+	return errors.New("it could lack acknowledged writes that only the removed replica " + removed + " has received")
 }

@@ -54,7 +54,7 @@ func (m *MemberUpdate) Urgency(s *cluster.Registry, c *cluster.Cluster, now entr
 		return UrgencyImmediate
 	case m.Acquire && c.Primary == "" && checkPromotionAt(s, c, m.Member, now) == nil:
 		return UrgencyImmediate
-	case winsVote(s, c, stored, now):
+	case winsVote(s, c, stored, now), m.affectsRemovedReplica(c, now):
 		return UrgencyImmediate
 	case m.marksStaleReplica(c, now):
 		// The primary's report shows that a replica has been disconnected or behind for too long.

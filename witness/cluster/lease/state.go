@@ -147,6 +147,27 @@ type LatestWrites struct {
 	// survives a crash, the end of the session, and another promotion of Member that accepts no
 	// data loss.
 	Unreplicated string `json:"unreplicated,omitempty"`
+
+	// RemovedReplica is the latest replica that was removed from the configuration after it may have
+	// acknowledged a write of Member. It is zero if there is none, or if another replica has since
+	// received those writes.
+	//
+	// Invariant: while it is set, a replica replaces Member only after a graceful release, or if an
+	// operator accepts the loss.
+	RemovedReplica RemovedReplica `json:"removed_replica,omitzero"`
+}
+
+// RemovedReplica describes the synchronous writes that only a removed replica may have received.
+type RemovedReplica struct {
+	// Member is the name that the replica had in the configuration.
+	Member string `json:"member"`
+	// ReliableFrom is the cluster time from which the primary's reports include those writes. It is
+	// one TTL after the removal. The primary learns of the removal only at its next renewal, and
+	// drivers report a position that is slightly out of date.
+	ReliableFrom entry.Time `json:"reliable_from"`
+	// RequiredPosition is the first position that the primary has reported since ReliableFrom, or
+	// nil. Another replica must reach it before a failover.
+	RequiredPosition api.Position `json:"required_position,omitempty"`
 }
 
 // Replica is what the witnesses know about one member and its data. The primary has a Replica too.

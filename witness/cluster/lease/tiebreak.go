@@ -236,10 +236,10 @@ func mayForceBootstrap(s *cluster.Registry, c *cluster.Cluster, replica *Replica
 	return isPeerStopped && isLossAccepted(c, replica.Member)
 }
 
-// isPoweredOff is like isConfirmedOff, but rejects a storage fence. A node that cannot reach its
+// isPoweredOff is like IsConfirmedOff, but rejects a storage fence. A node that cannot reach its
 // storage can still be a primary component.
 func isPoweredOff(s *cluster.Registry, c *cluster.Cluster, hostName string) bool {
-	return isConfirmedOff(s, c, hostName) && !s.Host(hostName).IsStorageFenced()
+	return s.IsConfirmedOff(c, hostName) && !s.Host(hostName).IsStorageFenced()
 }
 
 // tiebreakResponse returns the state of the vote for a member, or nil if the cluster has no vote.

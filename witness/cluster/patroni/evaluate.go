@@ -83,8 +83,15 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 	}
 	eligible, ineligible := listCandidates(eval.View, c)
 	race := "Patroni cannot promote any member. " + ineligible
+	advice := ineligible
 	if len(eligible) > 0 {
 		race = "Patroni can promote " + strings.Join(eligible, " or ")
+		advice = "Patroni is allowed to promote " + strings.Join(eligible, " or ") +
+			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
+		if checkNoOtherPrimaryAfterRestore(eval.View.State, c, eligible[0]) != nil {
+			race = "No replica is promoted until every other member has reported its role or is confirmed off"
+			advice = race
+		}
 	}
 	text := fmt.Sprintf("%s is no longer the primary of %s (%s). %s",
 		c.LastPrimary, c.Name, c.LastRelease.Describe(), race)
@@ -96,11 +103,6 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 	}
 	inputs := fmt.Sprintf("eligible=%s since=%s", formatEligible(eligible), textutil.FormatAge(vacantFor))
 	eval.AddFinding("race.won", health.No, inputs, "no member has acquired the leader key within the expected time")
-	advice := ineligible
-	if len(eligible) > 0 {
-		advice = "Patroni is allowed to promote " + strings.Join(eligible, " or ") +
-			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
-	}
 	eval.Conclude("race.won", "%s still has no primary. The old primary was %s (%s). %s",
 		c.Name, c.LastPrimary, c.LastRelease.Describe(),
 		advice)

@@ -38,11 +38,20 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 	if c.LastRelease != nil {
 		since, cause = c.LastRelease.At, c.LastRelease.Describe().String()
 	}
-	switch {
-	case len(eligible) == 0:
+	if len(eligible) == 0 {
 		return health.New(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
 			c.Name, ineligible)
-	case view.Now.Sub(since) > electionTimeout(c):
+	}
+	isOverdue := view.Now.Sub(since) > electionTimeout(c)
+	if err := checkNoOtherPrimaryAfterRestore(view.State, c, eligible[0]); err != nil {
+		if isOverdue {
+			return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", err.Msg)
+		}
+		// The primary may be healthy and about to reconnect, so it is too early to advise fencing.
+		return health.New(c.Name, health.CauseElecting, "", "the primary of %s is not known yet. "+
+			"The witnesses were restored, and are waiting for the members to report their roles", c.Name)
+	}
+	if isOverdue {
 		return health.New(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
 			"%s has had no primary for %s, although Patroni is allowed to promote %s", c.Name,
 			textutil.FormatAge(view.Now.Sub(since)), strings.Join(eligible, " or "))

@@ -128,7 +128,7 @@ func selfDemotionTime(settings cluster.Settings) time.Duration {
 //
 // A replica must first wait until SettleUntil. Time alone proves nothing, because PostgreSQL may
 // keep running without its Patroni. Every other member must therefore also report that it is not a
-// primary, or its host must be fenced.
+// primary, or its host must have been fenced after the restore.
 func checkPromotionAfterRestore(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	if c.SettleUntil == 0 {
 		return nil
@@ -139,6 +139,15 @@ func checkPromotionAfterRestore(s *cluster.Registry, c *cluster.Cluster, member 
 	if s.Now < c.SettleUntil {
 		return entry.Refuse("promotion.restored", message.New("promotion.restored-wait",
 			"cluster", c.Name, "member", member, "wait_seconds", c.SettleUntil.Sub(s.Now).Round(time.Second)))
+	}
+	return checkNoOtherPrimaryAfterRestore(s, c, member)
+}
+
+// checkNoOtherPrimaryAfterRestore refuses to promote a member after a restore, while any other
+// member may be running as a primary.
+func checkNoOtherPrimaryAfterRestore(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	if c.SettleUntil == 0 {
+		return nil
 	}
 	for _, other := range c.Spec.Members {
 		if other.Name != member && mayRunAsPrimary(s, c, other) {
@@ -174,9 +183,9 @@ func checkPromotionAfterMigration(s *cluster.Registry, c *cluster.Cluster, membe
 }
 
 // mayRunAsPrimary reports whether a configured member could be running as a primary: its host is
-// not fenced, and it has either no member key or one that claims the primary role.
+// not confirmed off, and it has either no member key or one that claims the primary role.
 func mayRunAsPrimary(s *cluster.Registry, c *cluster.Cluster, spec cluster.MemberSpec) bool {
-	if h := s.Host(spec.Host); h.Fenced && !h.HasLostStorageFence() {
+	if s.IsConfirmedOff(c, spec.Host) && !s.Host(spec.Host).HasLostStorageFence() {
 		return false
 	}
 	m := c.MemberNamed(spec.Name)

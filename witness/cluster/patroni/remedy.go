@@ -111,7 +111,10 @@ func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuild
 	})
 	for i := range builder.Cluster.Spec.Members {
 		spec := &builder.Cluster.Spec.Members[i]
-		if spec.Name == builder.Cluster.Primary || builder.AddStepsIfHostOff(spec) {
+		if spec.Name == builder.Cluster.Primary {
+			continue
+		}
+		if addStepsIfFencedBeforeRestore(builder, spec) || builder.AddStepsIfHostOff(spec) {
 			continue
 		}
 		switch m := builder.Cluster.MemberNamed(spec.Name); {
@@ -148,6 +151,20 @@ func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuild
 				patronictlCommand(builder.Cluster, "reinit", spec.Name))
 		}
 	}
+}
+
+// addStepsIfFencedBeforeRestore reports whether the power-off of a member's host is known only from a
+// backup, and if so adds the step that confirms it again.
+func addStepsIfFencedBeforeRestore(builder *cluster.RemediationBuilder, spec *cluster.MemberSpec) bool {
+	h := builder.State.Host(spec.Host)
+	if !h.Fenced || h.IsBlocklisted() || builder.State.IsConfirmedOff(builder.Cluster, spec.Host) {
+		return false
+	}
+	builder.AddIneligible(spec, "has not reported since the witnesses were restored")
+	builder.AddStep(fmt.Sprintf("%s was fenced before the restore, and may have been powered on since then. "+
+		"If the host is running, start Patroni on it. If you have verified that the host is off, run:", spec.Host),
+		"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
+	return true
 }
 
 // addUnresponsiveHostSteps adds the steps for a member on whose host an operator cannot log in.
