@@ -19,6 +19,9 @@ import (
 	"github.com/quorate/quorate/test/lab/scenario"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -109,8 +112,13 @@ func TestBaselineStoredFields(t *testing.T) {
 	if baseline.IsRecording() {
 		must.WriteFile(t, baseline.Path(t, "feature-level.txt"), fmt.Sprintln(entry.MaxFeatureLevel))
 	}
+	types := witness.StoredTypes()
+	// The snapshot has the state of a cluster's kind in an interface, which hides its fields.
+	types["state of kind "+patroni.Name] = reflect.TypeFor[patroni.State]()
+	types["state of kind "+lease.Name] = reflect.TypeFor[lease.State]()
+	types["state of kind "+corosync.Name] = reflect.TypeFor[corosync.Quorum]()
 	var fields []string
-	for name, typ := range witness.StoredTypes() {
+	for name, typ := range types {
 		fields = append(append(fields, name), listJSONFields(name, typ, nil)...)
 	}
 	added := baseline.CheckLines(t, "stored-fields.txt", fields)
