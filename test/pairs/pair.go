@@ -24,6 +24,7 @@ type Pair struct {
 	Members   []*Member
 	Client    *Client
 
+	manifest      string         // manifest is the configuration of the witnesses, in YAML.
 	events        []*api.Event   // events holds the cluster's promotion and data loss events so far.
 	checkedEvents int            // checkedEvents is how many of the events the previous check has seen.
 	knownMissing  map[int64]bool // knownMissing holds the rows that a check has found missing.
@@ -71,12 +72,13 @@ func Prepare(t testing.TB, o Options) *Pair {
 		))
 	}
 	// A campaign powers a host off more often than the witnesses would allow by default.
-	p.Witnesses.Apply(t, fmt.Sprintf(`sites: [{name: site1}, {name: site2}, {name: site3}]
+	p.manifest = fmt.Sprintf(`sites: [{name: site1}, {name: site2}, {name: site3}]
 hosts:
 %sdevices:
 %sclusters:
 - {name: %s, kind: lease, ttl: %s, fence_window: 1s, power_on: manual, members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[5]d}], %s}
-`, hosts, devices, LeaseName, o.TTL, o.Port, o.ClusterYAML))
+`, hosts, devices, LeaseName, o.TTL, o.Port, o.ClusterYAML)
+	p.Witnesses.Apply(t, p.manifest)
 	p.Client = NewClient(t, o.Service, o.WriteInterval, p.Members)
 	return p
 }
