@@ -9,6 +9,7 @@ package monitor
 import (
 	"context"
 	"encoding/json"
+	"maps"
 	"net/netip"
 	"slices"
 	"sync"
@@ -133,7 +134,10 @@ func (m *Monitor) startFetches(ctx context.Context, v witness.View) {
 	if m.fetching == nil {
 		m.fetching = map[string]bool{}
 	}
-	for _, name := range listWitnesses(v) {
+	witnesses := listWitnesses(v)
+	// The last report of a removed witness would keep two old states in memory forever.
+	maps.DeleteFunc(m.reports, func(name string, _ *report) bool { return !slices.Contains(witnesses, name) })
+	for _, name := range witnesses {
 		if m.fetching[name] {
 			continue
 		}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
@@ -17,6 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/routing"
@@ -250,5 +253,18 @@ func TestMissingAddressIsTheFirstLikelyCause(t *testing.T) {
 		f.runWith("address", 5*time.Second)
 		steps := f.w1.Status(f.node.View(), includeAll).Addresses[0].NextSteps
 		must.Contain(t, steps[0].Text, "the host of pg1", "ip address add 10.100.0.10 dev lo", "permanent")
+	})
+}
+
+// A report refers to whole states, so each replaced witness would otherwise leak their memory.
+func TestRemovedWitnessKeepsNoStateInMemory(t *testing.T) {
+	runFixture(t, "", func(t *testing.T, f *fixture) {
+		time.Sleep(3 * time.Second)
+		oldState := weak.Make(f.node.State())
+		f.node.SetVoters("w1", "w2")
+		f.node.Must(t, entry.Noop{})
+		time.Sleep(10 * time.Second)
+		runtime.GC()
+		must.Equal(t, oldState.Value() == nil, true, "the state from before the removal was freed")
 	})
 }
