@@ -23,14 +23,14 @@ type resource struct {
 	tolerance float64
 }
 
-// The tolerance for the disk allows for one new segment of the Raft log, and for the audit log.
+// The tolerance for the disk allows for a few segments of the Raft log, and for the audit log.
 var resources = [...]resource{
 	{"heap_goal_mib", 8},
 	{"go_runtime_mib", 12},
 	{"resident_mib", 12},
 	{"goroutines", 15},
 	{"file_descriptors", 10},
-	{"disk_mib", 24},
+	{"disk_mib", 6},
 }
 
 // sample is the resource use of one witness process at one time.

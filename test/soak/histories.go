@@ -23,6 +23,9 @@ var historyLimits = []struct{ file, constant, value string }{
 	{"witness/leader/compact.go", "minHistoryAge", "2 * time.Minute"},
 	{"witness/leader/compact.go", "minHistoryRevisions", "300"},
 	{"witness/httpapi/watch.go", "maxETagHistory", "256"},
+	{"witness/consensus/options.go", "o.SnapshotThreshold", "1024"},
+	{"witness/consensus/options.go", "o.TrailingLogs", "1024"},
+	{"witness/consensus/raftlog/store.go", "segmentSize", "1 << 20"},
 }
 
 // shortHistories returns an overlay that applies historyLimits.
@@ -34,7 +37,7 @@ func shortHistories(t testing.TB) lab.Overlay {
 		if overlay[path] == "" {
 			overlay[path] = lab.ReadFile(t, path)
 		}
-		definition := regexp.MustCompile(`(?m)^((?:const |\t)` + limit.constant + ` += ).*$`)
+		definition := regexp.MustCompile(`(?m)^((?:const |var |\t)` + limit.constant + ` += ).*$`)
 		if len(definition.FindAllString(overlay[path], -1)) != 1 {
 			t.Fatalf("%s does not define %s exactly once; update historyLimits", limit.file, limit.constant)
 		}
