@@ -203,6 +203,12 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 					"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, target.Cluster)
 		}
 	}
+	// This also covers the clusters outside the plan, on the hosts that the plan powers off.
+	if change := b.unexpectedPrimary(execution); change != message.None {
+		return entry.Errorf(entry.CodeConflict,
+			"the plan was not started, because a primary changed in the meantime. Check the cluster and try again. "+
+				"Details: %s", change)
+	}
 	return nil
 }
 

@@ -86,6 +86,8 @@ func (v View) BuildExecution(request StartRequest) (*Execution, *entry.Error) {
 			execution.Plan, execution.Mode)
 	}
 	execution.Preconditions = v.checkStartPreconditions(execution)
+	// The start command is rejected if these primaries change before it reaches the Raft log.
+	execution.ExpectedEpochs = state.currentPrimaries(execution)
 	var texts, rules []string
 	for _, refusal := range filterRefusals(execution.Preconditions) {
 		texts = append(texts, refusal.Text)
@@ -266,8 +268,16 @@ func (b *State) setStepsAndHash(execution *Execution, approvals, steps []StepSpe
 	for i := range targets {
 		targets[i].To = ""
 	}
-	// Strings and numbers always encode.
-	raw, _ := json.Marshal([]any{execution.Plan, execution.Mode, execution.Override, targets, execution.Steps})
+	parts := []any{execution.Plan, execution.Mode, execution.Override, targets, execution.Steps}
+	// A step that powers a host off also stops the primaries of other clusters on that host.
+	for _, hostName := range b.poweredHosts(execution) {
+		for c := range b.clusters.MembersOnHost(hostName) {
+			if execution.Target(c.Name) == nil && c.PrimaryHost == hostName {
+				parts = append(parts, c.Name, c.Epoch)
+			}
+		}
+	}
+	raw, _ := json.Marshal(parts) // Strings and numbers always encode.
 	sum := sha256.Sum256(raw)
 	execution.Hash = hex.EncodeToString(sum[:])
 }

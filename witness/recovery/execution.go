@@ -44,7 +44,8 @@ type Execution struct {
 	// permissions. It is nil if the plan itself rolls back.
 	RollbackBy *Operator `json:"rollback_by,omitempty"`
 	// ExpectedEpochs holds, for each affected cluster, the highest epoch that the execution has
-	// seen or caused. It is dropped when the execution ends.
+	// seen or caused. In a start command, it holds the epochs that the author saw. It is dropped
+	// when the execution ends.
 	ExpectedEpochs []cluster.Precondition `json:"expected,omitempty"`
 
 	// ConfigVersion is the version of the configuration that the targets and steps come from.

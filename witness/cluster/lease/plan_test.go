@@ -66,3 +66,44 @@ func TestAPlanMayPrepareItsTargetWithACommand(t *testing.T) {
 	env.expireSessions("db/a")
 	must.Equal(t, isAccepted(verifyOn("b"), move), false, "without a primary")
 }
+
+// The simulator found this case. A cluster outside the plan gets its primary on the host that the
+// plan powers off, after the author has seen the plan and before the plan starts.
+func TestPlanDoesNotStartAfterAnUnseenPromotionOnItsHost(t *testing.T) {
+	for successor, isPoweredOff := range map[string]bool{"a": true, "c": false} {
+		t.Run(successor, func(t *testing.T) {
+			env := newTestEnv(t, leaseSpec("job", "ab"), leaseSpec("cache", "bac"))
+			for _, primary := range []string{"job/a", "cache/b"} {
+				env.expectAcquire(primary, ready, "holds")
+				env.expectRenewal(primary, serving, api.LeaseActionServe)
+			}
+			env.expectAcquire("job/b", ready, "a is the primary")
+			env.expectAcquire("cache/"+successor, ready, "b is the primary")
+			request := recovery.StartRequest{
+				Spec: &recovery.PlanSpec{Name: "p", Clusters: []string{"job"}, Steps: []recovery.StepSpec{
+					{ID: "move", Kind: recovery.StepFailover, Cluster: "job"},
+				}},
+				Mode: recovery.ModeFailover,
+				Who:  entry.Attribution{By: "anna", Reason: "test"},
+			}
+			seen, err := env.View().Recovery(time.Time{}).BuildExecution(request)
+			must.Equal(t, err, nil)
+
+			release := env.newRelease("cache/b", ready)
+			release.Leave = true
+			env.MustApply(release)
+			env.advanceTime(time.Minute)
+			env.expectAcquire("cache/"+successor, ready, "holds")
+
+			current, _ := env.View().Recovery(time.Time{}).BuildExecution(request)
+			if isOutdated := current.Hash != seen.Hash; isOutdated != isPoweredOff {
+				t.Errorf("the dry run is out of date: %t, want %t", isOutdated, isPoweredOff)
+			}
+			if isPoweredOff {
+				env.ExpectRejected(recovery.StartCommand{Execution: *seen}, "not started", "primary of cache changed")
+			} else {
+				env.MustApply(recovery.StartCommand{Execution: *seen})
+			}
+		})
+	}
+}
