@@ -82,7 +82,7 @@ func (tx Tx) Start(cmd StartCommand) uint64 {
 		execution.Steps = append(execution.Steps, &Step{StepSpec: step.StepSpec, State: Pending})
 	}
 	// Record the present primaries, so that an unexpected change of primary stops the execution.
-	execution.ExpectedEpochs = state.currentPrimaries(&execution)
+	execution.ExpectedEpochs = state.initialPrimaries(&execution)
 	tx.emitEvent(&execution, nil, "execution-started", entry.SeverityInfo, "", message.New("execution.started",
 		"by", execution.Who.String(), "plan", execution.Plan, "mode", execution.Mode, "target", execution.To, "steps",
 		len(execution.Steps),
@@ -203,11 +203,10 @@ func (b *State) checkStillCurrent(cmd *StartCommand) *entry.Error {
 					"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, target.Cluster)
 		}
 	}
-	// This also covers the clusters outside the plan, on the hosts that the plan powers off.
+	// A cluster outside the plan may have a new primary on a host that the plan powers off.
 	if change := b.unexpectedPrimary(execution); change != message.None {
 		return entry.Errorf(entry.CodeConflict,
-			"the plan was not started, because a primary changed in the meantime. Check the cluster and try again. "+
-				"Details: %s", change)
+			"the plan was not started, because %s in the meantime. Check that cluster and try again", change)
 	}
 	return nil
 }

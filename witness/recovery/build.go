@@ -86,7 +86,7 @@ func (v View) BuildExecution(request StartRequest) (*Execution, *entry.Error) {
 			execution.Plan, execution.Mode)
 	}
 	execution.Preconditions = v.checkStartPreconditions(execution)
-	// The start command is rejected if these primaries change before it reaches the Raft log.
+	// The state machine compares these epochs with its own when it applies the start command.
 	execution.ExpectedEpochs = state.currentPrimaries(execution)
 	var texts, rules []string
 	for _, refusal := range filterRefusals(execution.Preconditions) {
@@ -269,15 +269,16 @@ func (b *State) setStepsAndHash(execution *Execution, approvals, steps []StepSpe
 		targets[i].To = ""
 	}
 	parts := []any{execution.Plan, execution.Mode, execution.Override, targets, execution.Steps}
-	// A step that powers a host off also stops the primaries of other clusters on that host.
+	// A power-off stops every primary on the host, even if its cluster is outside the plan. It also
+	// stops a failed primary that has recovered since the dry run.
 	for _, hostName := range b.poweredHosts(execution) {
 		for c := range b.clusters.MembersOnHost(hostName) {
-			if execution.Target(c.Name) == nil && c.PrimaryHost == hostName {
-				parts = append(parts, c.Name, c.Epoch)
+			if c.PrimaryHost == hostName {
+				parts = append(parts, c.Name, c.Epoch, c.LacksLivePrimary())
 			}
 		}
 	}
-	raw, _ := json.Marshal(parts) // Strings and numbers always encode.
+	raw, _ := json.Marshal(parts) // These plain values always encode.
 	sum := sha256.Sum256(raw)
 	execution.Hash = hex.EncodeToString(sum[:])
 }

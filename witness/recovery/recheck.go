@@ -194,6 +194,20 @@ func (b *State) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 	return all
 }
 
+// initialPrimaries returns Execution.ExpectedEpochs for an execution from a start command. If a
+// cluster outside the plan has had a promotion that the author did not see, the earlier epoch is
+// kept. The execution then still stops before a later step powers the new primary off.
+func (b *State) initialPrimaries(e *Execution) []cluster.Precondition {
+	all := b.currentPrimaries(e)
+	for _, seen := range e.ExpectedEpochs {
+		i := slices.IndexFunc(all, func(p cluster.Precondition) bool { return p.Cluster == seen.Cluster })
+		if i >= 0 && e.Target(seen.Cluster) == nil && seen.Epoch < all[i].Epoch {
+			all[i] = seen
+		}
+	}
+	return all
+}
+
 // unexpectedPrimary describes the first cluster whose primary is not the one that the execution
 // expects, or returns message.None. A primary that had failed and has since recovered is also
 // unexpected.

@@ -192,3 +192,15 @@ func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
 	request.Override = []string{"rule.one-stays"}
 	r.ExpectRejected(cluster.RequestCmd{Request: request}, "app")
 }
+
+func TestDryRunIsOutdatedWhenAFailedPrimaryRecovers(t *testing.T) {
+	r := newFixture(t, waitsThenFailsOver)
+	request := recovery.StartRequest{Plan: "p", Mode: recovery.ModeFailover, Who: anna}
+	r.MustApply(cluster.LeaseExpire{IDs: []int64{leaseID("db", "n")}, Term: r.Term()})
+	seen, _ := r.view().BuildExecution(request)
+	r.MustApply(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.PutTxn("/service/db/leader", "n", 77))
+	current, _ := r.view().BuildExecution(request)
+	if current.Hash == seen.Hash {
+		t.Error("the dry run is still valid, so the plan would power off a healthy primary")
+	}
+}

@@ -486,6 +486,7 @@ func promoteMember(tx cluster.Tx, c *cluster.Cluster, m *MemberUpdate) {
 	isSamePrimary := state.Previous.Member == m.Member
 	if isSamePrimary {
 		state.Latest.Unreplicated = state.Previous.Unreplicated
+		state.Latest.RemovedReplica = state.Previous.RemovedReplica
 	}
 	primary.Lag = Lag{}
 	if state.Previous.Epoch > 0 || len(primary.Report.Position) > 0 { // The service has data.

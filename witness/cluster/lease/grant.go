@@ -389,8 +389,8 @@ func checkHasAcknowledgedWrites(c *cluster.Cluster, candidate, other *Replica) e
 	return nil
 }
 
-// mayHaveAcknowledged reports whether a replica may have acknowledged one of these writes
-// synchronously. A session in their epoch is enough, because a replica can acknowledge writes
+// mayHaveAcknowledged reports whether a replica may have acknowledged a synchronous write of the
+// primary w.Member. A session in that epoch is enough, because a replica can acknowledge writes
 // before it has reported that it replicates.
 func (w *LatestWrites) mayHaveAcknowledged(replica *Replica) bool {
 	return w.Mode == api.ModeSync && replica.LastSessionEpoch >= w.Epoch

@@ -1,6 +1,7 @@
 package lease_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -102,7 +103,9 @@ func TestPlanDoesNotStartAfterAnUnseenPromotionOnItsHost(t *testing.T) {
 			if isPoweredOff {
 				env.ExpectRejected(recovery.StartCommand{Execution: *seen}, "not started", "primary of cache changed")
 			} else {
-				env.MustApply(recovery.StartCommand{Execution: *seen})
+				// Later steps must still be able to tell that the author has not seen the promotion.
+				id := env.Do(recovery.StartCommand{Execution: *seen}).ID
+				must.Equal(t, slices.Equal(env.State().Execution(id).ExpectedEpochs, seen.ExpectedEpochs), true)
 			}
 		})
 	}

@@ -66,8 +66,8 @@ func mayHaveWritesThatOthersLack(c *cluster.Cluster, next *cluster.ClusterSpec, 
 	})
 }
 
-// markRemoved records that a replica is being removed, if it may have acknowledged one of these
-// writes. The argument reliableFrom becomes [RemovedReplica.ReliableFrom].
+// markRemoved records that a replica is being removed, if it may have acknowledged a synchronous
+// write of the primary w.Member.
 func (w *LatestWrites) markRemoved(replica *Replica, reliableFrom entry.Time) {
 	if replica.Member != w.Member && w.mayHaveAcknowledged(replica) {
 		w.RemovedReplica = RemovedReplica{Member: replica.Member, ReliableFrom: reliableFrom}

@@ -101,6 +101,15 @@ func TestWritesOfARemovedSynchronousReplicaAreNotLost(t *testing.T) {
 		env.expireAndFence("db/a")
 		env.expectAcquire("db/b", withNewHistory(replicaReport(0, 0, 1), 20), "holds")
 	})
+	t.Run("the primary is promoted again", func(t *testing.T) {
+		env := removeReplica(t, 0)
+		env.MustApply(env.newRelease("db/a", replicaReport(15, 0, 1)))
+		env.expectAcquire("db/a", replicaReport(15, 0, 1), "holds")
+		env.expectRenewal("db/a", primaryReport(15, api.ModeSync, 1), api.LeaseActionServe)
+		env.expectRenewal("db/b", replicaReport(10, 2, 0), api.LeaseActionFollow)
+		losePrimary(env)
+		env.expectAcquire("db/b", replicaReport(10, 0, 2), blocked)
+	})
 	t.Run("the replica is removed during an unused epoch", func(t *testing.T) {
 		env := newDatabase(t, "abc", api.ModeSync)
 		losePrimary(env)

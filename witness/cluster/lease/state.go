@@ -153,7 +153,7 @@ type LatestWrites struct {
 	// received those writes.
 	//
 	// Invariant: while it is set, a replica replaces Member only after a graceful release, or if an
-	// operator accepts the loss.
+	// operator accepts the loss. It survives another promotion of Member.
 	RemovedReplica RemovedReplica `json:"removed_replica,omitzero"`
 }
 
@@ -161,9 +161,9 @@ type LatestWrites struct {
 type RemovedReplica struct {
 	// Member is the name that the replica had in the configuration.
 	Member string `json:"member"`
-	// ReliableFrom is the cluster time from which the primary's reports include those writes. It is
-	// one TTL after the removal. The primary learns of the removal only at its next renewal, and
-	// drivers report a position that is slightly out of date.
+	// ReliableFrom is the cluster time after which every position that the primary reports includes
+	// those writes. It is one TTL after the removal. The primary learns of the removal only at its
+	// next renewal, and drivers report a position that is slightly out of date.
 	ReliableFrom entry.Time `json:"reliable_from"`
 	// RequiredPosition is the first position that the primary has reported since ReliableFrom, or
 	// nil. Another replica must reach it before a failover.

@@ -88,8 +88,8 @@ func evaluateWithoutPrimary(eval *cluster.Evaluator) {
 		race = "Patroni can promote " + strings.Join(eligible, " or ")
 		advice = "Patroni is allowed to promote " + strings.Join(eligible, " or ") +
 			", but has not done so. To find out why, check the Patroni log on the eligible replicas"
-		if checkNoOtherPrimaryAfterRestore(eval.View.State, c, eligible[0]) != nil {
-			race = "No replica is promoted until every other member has reported its role or is confirmed off"
+		if findBlockAfterRestore(eval.View.State, c, eligible[0]) != nil {
+			race = "No replica is promoted until every other member is confirmed off or known not to be the primary"
 			advice = race
 		}
 	}

@@ -43,7 +43,7 @@ func healthWithoutPrimary(view cluster.View, c *cluster.Cluster) health.Health {
 			c.Name, ineligible)
 	}
 	isOverdue := view.Now.Sub(since) > electionTimeout(c)
-	if err := checkNoOtherPrimaryAfterRestore(view.State, c, eligible[0]); err != nil {
+	if err := findBlockAfterRestore(view.State, c, eligible[0]); err != nil {
 		if isOverdue {
 			return health.New(c.Name, health.CauseFailoverBlocked, "", "%s", err.Msg)
 		}

@@ -1,6 +1,7 @@
 package patroni
 
 import (
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/cluster"
@@ -146,9 +147,6 @@ func checkPromotionAfterRestore(s *cluster.Registry, c *cluster.Cluster, member 
 // checkNoOtherPrimaryAfterRestore refuses to promote a member after a restore, while any other
 // member may be running as a primary.
 func checkNoOtherPrimaryAfterRestore(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
-	if c.SettleUntil == 0 {
-		return nil
-	}
 	for _, other := range c.Spec.Members {
 		if other.Name != member && mayRunAsPrimary(s, c, other) {
 			return entry.Refuse("promotion.restored", message.New("promotion.restored",
@@ -156,6 +154,17 @@ func checkNoOtherPrimaryAfterRestore(s *cluster.Registry, c *cluster.Cluster, me
 		}
 	}
 	return nil
+}
+
+// findBlockAfterRestore returns the reason why no member can acquire the leader key after a restore,
+// or nil. The argument candidate is a replica that Patroni could promote. A member that reports
+// itself as the primary can always acquire the key.
+func findBlockAfterRestore(s *cluster.Registry, c *cluster.Cluster, candidate string) *entry.Error {
+	hasKnownPrimary := slices.ContainsFunc(c.Members, func(m cluster.Member) bool { return claimsPrimary(&m) })
+	if c.SettleUntil == 0 || hasKnownPrimary {
+		return nil
+	}
+	return checkNoOtherPrimaryAfterRestore(s, c, candidate)
 }
 
 // checkPromotionAfterMigration refuses to promote a replica of a cluster that has had no primary on
