@@ -158,9 +158,11 @@ func checkNoOtherPrimaryAfterRestore(s *cluster.Registry, c *cluster.Cluster, me
 
 // findBlockAfterRestore returns the reason why no member can acquire the leader key after a restore,
 // or nil. The argument candidate is a replica that Patroni could promote. A member that reports
-// itself as the primary can always acquire the key.
+// itself as the primary can acquire the key, unless its host is fenced.
 func findBlockAfterRestore(s *cluster.Registry, c *cluster.Cluster, candidate string) *entry.Error {
-	hasKnownPrimary := slices.ContainsFunc(c.Members, func(m cluster.Member) bool { return claimsPrimary(&m) })
+	hasKnownPrimary := slices.ContainsFunc(c.Members, func(m cluster.Member) bool {
+		return claimsPrimary(&m) && !s.Host(m.Host).Fenced
+	})
 	if c.SettleUntil == 0 || hasKnownPrimary {
 		return nil
 	}
