@@ -85,6 +85,7 @@ func TestRegressions(t *testing.T) {
 		{"a clone started the first session of a member", leases, []uint64{1000564, 2000445, 2001463}},
 		{"the check mistook a failover for a planned move", leases, []uint64{3001121, 31001591}},
 		{"a promotion overtook a power-off request", leases, []uint64{2001040}},
+		{"a promotion overtook the start of a plan", leases, []uint64{6425, 12452}},
 		{"the first entry of a simulated leader had no wall clock time", leases, []uint64{13000447}},
 		{"a watchdog reset counted as the test of a device", Options{MisconfigureDevice: true}, []uint64{12000263}},
 		{"a primary missed the response to its write of /failsafe", Options{Sites: true}, []uint64{53000181}},
