@@ -35,6 +35,7 @@ type fixture struct {
 	bmcFailuresLeft atomic.Int64 // bmcFailuresLeft is how many more times the BMCs do not respond.
 	leaderPaused    atomic.Bool  // leaderPaused stops the simulated leader.
 	powerOffs       atomic.Int64
+	stopLeader      func() // stopLeader stops the simulated leader for good, and waits for it.
 }
 
 func newFixture(t *testing.T) *fixture { return newFixtureOf(t, "testdata/lab.yaml") }
@@ -48,7 +49,8 @@ func newFixtureOf(t *testing.T, config string) *fixture {
 	w.mem.BootstrapFromFile(t, config)
 	w.server = httptest.NewServer(httpapi.New(httpapi.Options{Backend: w.mem}))
 	t.Cleanup(w.server.Close)
-	t.Cleanup(w.mem.RunOnChange(w.runLeader))
+	w.stopLeader = w.mem.RunOnChange(w.runLeader)
+	t.Cleanup(w.stopLeader)
 	return w
 }
 

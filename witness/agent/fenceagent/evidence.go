@@ -14,8 +14,9 @@ import (
 var evidencePoll = time.Second
 
 // replacesPowerOff reports whether the evidence ends a fence action without any request to a
-// device. This applies to an operator's confirmation and to self-fencing. The reboot action does
-// not power such a node on, because either an operator wants it off or it boots automatically.
+// device. This applies to an operator's confirmation and to self-fencing. Such a node needs no
+// power-on, because either an operator wants it off or it boots automatically. See finishReboot for
+// the exception.
 func replacesPowerOff(evidence api.Evidence) bool {
 	return evidence == api.EvidenceOperator || evidence == api.EvidenceSelfFenced
 }
@@ -24,31 +25,37 @@ func replacesPowerOff(evidence api.Evidence) bool {
 // for an operator's confirmation or for self-fencing. Whichever comes first ends the action.
 func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) error {
 	if replacesPowerOff(host.Evidence) {
-		return a.acceptEvidence(host.Name, host.Evidence)
+		return a.acceptEvidence(ctx, hosts, host, host.Evidence)
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	waitCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	found := make(chan api.Evidence, 1)
 	go func() {
-		found <- a.awaitEvidence(ctx, host.Name)
+		found <- a.awaitEvidence(waitCtx, host.Name)
+		a.submitting.Lock()
+		defer a.submitting.Unlock()
 		cancel()
 	}()
-	err := a.runPowerAction(ctx, hosts, host)
-	if err == nil {
-		return nil
-	}
-	// The power-off has failed. Keep waiting only if Pacemaker is the caller and the node has an
+	err := a.runPowerAction(waitCtx, hosts, host)
+	// If the power-off has failed, keep waiting only if Pacemaker is the caller and the node has an
 	// armed SBD watchdog. Without SBD there is nothing more to wait for, and Pacemaker may have
 	// another fencing level to try.
 	selfFences := host.SelfFencing != nil && host.SelfFencing.Armed
 	// a.interactive is set if an operator, and not Pacemaker, has called the agent.
-	if a.interactive || !selfFences {
+	if err == nil || a.interactive || !selfFences {
 		cancel()
 	}
-	if evidence := <-found; evidence != "" {
-		return a.acceptEvidence(host.Name, evidence)
-	}
-	if selfFences {
+	evidence := <-found
+	switch {
+	case err == nil && evidence == api.EvidenceSelfFenced && a.action == "reboot":
+		// The evidence may have interrupted the reboot between its power-off and its power-on.
+		a.finishReboot(ctx, hosts, host)
+		return nil
+	case err == nil:
+		return nil
+	case evidence != "":
+		return a.acceptEvidence(ctx, hosts, host, evidence)
+	case selfFences:
 		return fmt.Errorf("%w. The witnesses also cannot confirm yet that SBD has reset the node, so try "+
 			"again later. %s", err, host.SelfFencing.Reason)
 	}
@@ -75,13 +82,16 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) api.Evidence {
 	}
 }
 
-// acceptEvidence prints that the host is already fenced. It fails only if it cannot write the
-// message.
-func (a *agent) acceptEvidence(name string, evidence api.Evidence) error {
+// acceptEvidence ends the action for a host that is already fenced, and prints the reason. It fails
+// only if it cannot write that message.
+func (a *agent) acceptEvidence(ctx context.Context, hosts *hostList, host *api.Host, evidence api.Evidence) error {
 	reason := "An operator has confirmed that it is off"
 	if evidence == api.EvidenceSelfFenced {
 		reason = "Its SBD watchdog has had enough time to reset it"
 	}
-	_, err := fmt.Fprintln(a.out, usererror.Wrap(name+" is already fenced, so no power-off is needed. "+reason))
+	_, err := fmt.Fprintln(a.out, usererror.Wrap(host.Name+" is already fenced, so no power-off is needed. "+reason))
+	if evidence == api.EvidenceSelfFenced && a.action == "reboot" {
+		a.finishReboot(ctx, hosts, host)
+	}
 	return err
 }

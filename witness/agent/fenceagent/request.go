@@ -28,6 +28,8 @@ const (
 	// maxAttempts is how many numbered requests of one incident the agent checks before it uses a
 	// random key, which is certain to create a new request.
 	maxAttempts = 32
+	// keyPrefix starts the idempotency key of every request of the agent.
+	keyPrefix = "fence_witness/"
 )
 
 // attemptPowerAction makes one attempt at the action off, on or reboot. A reboot succeeds if the
@@ -89,7 +91,7 @@ func (a *agent) submitAndWait(ctx context.Context, hosts *hostList, host *api.Ho
 			attempt = rand.Text()
 		}
 		body, err := a.submitRequest(ctx, host, requester, op,
-			fmt.Sprintf("fence_witness/%s/%s/%s/%s", incident, op, host.Name, attempt))
+			keyPrefix+fmt.Sprintf("%s/%s/%s/%s", incident, op, host.Name, attempt))
 		if err != nil {
 			return err
 		}
@@ -173,10 +175,13 @@ func (a *agent) requestAge(r *api.Request) time.Duration {
 	return a.now().Sub(r.Time).Abs()
 }
 
+// author returns the name under which the agent's requests appear in the history.
+func (a *agent) author() string { return "fence_witness on " + a.localName }
+
 // newFenceRequest returns the body of a fencing request, without an idempotency key.
 func (a *agent) newFenceRequest(h *api.Host, requester, op string) api.FenceRequest {
 	return api.FenceRequest{
-		Op: op, Host: h.Name, Requester: requester, By: "fence_witness on " + a.localName,
+		Op: op, Host: h.Name, Requester: requester, By: a.author(),
 		Timeout: requestTimeout.String(),
 		Reason:  fmt.Sprintf("Pacemaker requested the action %s for %s", a.action, a.plug),
 	}
@@ -191,7 +196,9 @@ func (a *agent) submitRequest(
 	var body api.RequestStatusBody
 	request := a.newFenceRequest(h, requester, op)
 	request.IdempotencyKey = key
+	a.submitting.Lock()
 	err := a.client.post(ctx, "/v1/fences", request, &body)
+	a.submitting.Unlock()
 	var apiErr *api.Error
 	switch {
 	case errors.As(err, &apiErr) && apiErr.Request != 0: // The request has finished without success.

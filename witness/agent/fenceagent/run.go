@@ -5,8 +5,8 @@
 //
 // Start reading at [Run], and continue with agent.runAction. request.go merges all attempts of one
 // incident into one request, and retry.go decides what is retried. evidence.go accepts an
-// operator's confirmation or self-fencing instead of a power-off, and sbd.go inspects the local
-// node.
+// operator's confirmation or self-fencing instead of a power-off, and reboot.go keeps such a
+// reboot from leaving the node off. sbd.go inspects the local node.
 package fenceagent
 
 import (
