@@ -158,6 +158,19 @@ func (w *world) miswireDevices() {
 	}
 }
 
+// repairDevicesIfCloneSuspected repairs the wrong fence devices once the witnesses take the
+// primary's rebooted host for a clone. A delayed renewal from before the reboot causes that. The
+// witnesses then refuse the host's release, so only fencing can end the outage. In all other cases
+// the cluster has to recover with the wrong devices.
+func (w *world) repairDevicesIfCloneSuspected() {
+	c := w.state.Cluster(w.services[0].name)
+	if c.PendingFence != nil && lease.StateOf(c).RebootClaim == lease.RebootRefuted {
+		w.repairDevices()
+		return
+	}
+	w.schedule(5*time.Second, nil, w.repairDevicesIfCloneSuspected)
+}
+
 // failsafeFaults lists the faults of Options.Failsafe. An entry that is listed twice is twice as
 // likely.
 var failsafeFaults = []func(*world){

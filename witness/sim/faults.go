@@ -404,6 +404,9 @@ func (w *world) repairAll() {
 	if w.opt.MisconfigureDevice {
 		w.repairDevices()
 	}
+	if w.opt.Failsafe && w.services[0].wrongDevices {
+		w.repairDevicesIfCloneSuspected()
+	}
 	w.schedule(0, nil, w.keepHostsPoweredOn)
 }
 

@@ -89,6 +89,7 @@ func TestRegressions(t *testing.T) {
 		{"the first entry of a simulated leader had no wall clock time", leases, []uint64{13000447}},
 		{"a watchdog reset counted as the test of a device", Options{MisconfigureDevice: true}, []uint64{12000263}},
 		{"a primary missed the response to its write of /failsafe", Options{Sites: true}, []uint64{53000181}},
+		{"the simulator left the wrong devices of a suspected clone", Options{Failsafe: true}, []uint64{9655}},
 	} {
 		for _, seed := range c.seeds {
 			if r := Run(seed, c.options); len(r.Violations) > 0 {
