@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
@@ -32,9 +32,8 @@ type agent struct {
 	// submitting. The requests with lower numbers have finished, and their results cannot be
 	// reused.
 	nextAttempt map[string]int
-	// submitting is held while a request is being submitted. If a submission were interrupted, its
-	// request could reach the Raft log after finishReboot has looked for it.
-	submitting sync.Mutex
+	// submitting is true while a request is being submitted. See awaitSubmission.
+	submitting atomic.Bool
 }
 
 // runAction performs the configured action and returns the exit code. If the error is not nil, the

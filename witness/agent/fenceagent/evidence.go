@@ -31,9 +31,11 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 	defer cancel()
 	found := make(chan api.Evidence, 1)
 	go func() {
-		found <- a.awaitEvidence(waitCtx, host.Name)
-		a.submitting.Lock()
-		defer a.submitting.Unlock()
+		evidence := a.awaitEvidence(waitCtx, host.Name)
+		if a.interruptsReboot(evidence) {
+			a.awaitSubmission()
+		}
+		found <- evidence
 		cancel()
 	}()
 	err := a.runPowerAction(waitCtx, hosts, host)
@@ -47,7 +49,7 @@ func (a *agent) fenceHost(ctx context.Context, hosts *hostList, host *api.Host) 
 	}
 	evidence := <-found
 	switch {
-	case err == nil && evidence == api.EvidenceSelfFenced && a.action == "reboot":
+	case err == nil && a.interruptsReboot(evidence):
 		// The evidence may have interrupted the reboot between its power-off and its power-on.
 		a.finishReboot(ctx, hosts, host)
 		return nil
@@ -90,7 +92,7 @@ func (a *agent) acceptEvidence(ctx context.Context, hosts *hostList, host *api.H
 		reason = "Its SBD watchdog has had enough time to reset it"
 	}
 	_, err := fmt.Fprintln(a.out, usererror.Wrap(host.Name+" is already fenced, so no power-off is needed. "+reason))
-	if evidence == api.EvidenceSelfFenced && a.action == "reboot" {
+	if a.interruptsReboot(evidence) {
 		a.finishReboot(ctx, hosts, host)
 	}
 	return err

@@ -12,8 +12,25 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// finishRebootTimeout limits how long finishReboot may delay Pacemaker's failover.
-const finishRebootTimeout = 5 * time.Second
+// These limit how long awaitSubmission and finishReboot may delay Pacemaker's failover.
+const (
+	submissionTimeout   = time.Second
+	finishRebootTimeout = 5 * time.Second
+)
+
+// interruptsReboot reports whether the action is a reboot that the evidence ends early, although the
+// node is meant to run again.
+func (a *agent) interruptsReboot(evidence api.Evidence) bool {
+	return a.action == "reboot" && evidence == api.EvidenceSelfFenced
+}
+
+// awaitSubmission waits briefly for a request that is being submitted. If the submission were
+// interrupted, the request could reach the Raft log after finishReboot has looked for it.
+func (a *agent) awaitSubmission() {
+	for end := time.Now().Add(submissionTimeout); a.submitting.Load() && time.Now().Before(end); {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
 
 // finishReboot keeps a reboot that ends with self-fencing from leaving the node off. The power-off
 // of this call, or of an earlier one, may still be in progress. finishReboot cancels that power-off,
@@ -46,7 +63,7 @@ func (a *agent) cancelPowerOffs(ctx context.Context, host *api.Host) (mayBeOff b
 		case r.Effect == api.EffectNone:
 		case r.Kind != "fence-off":
 			return mayBeOff, nil
-		case !r.IsOpen() && a.requestAge(r.Request) > requestTimeout:
+		case !r.IsOpen() && a.now().Sub(r.EndedAt).Abs() > requestTimeout:
 			return mayBeOff, nil // The request belongs to an earlier failure.
 		case !isPowerOffForReboot(r.Request):
 			return false, nil // Someone else wants the host to stay off.
@@ -80,6 +97,7 @@ func (a *agent) requestPowerOn(ctx context.Context, hosts *hostList, host *api.H
 		return &unsuccessfulRequestError{request: body.Request, explain: body.Explain}
 	}
 	fmt.Fprintln(a.out, usererror.Wrap(fmt.Sprintf(
-		"The power-off of %s had already started, so request %d will power it on again", host.Name, body.Request.ID)))
+		"The power-off of %s had already started, so a power-on was requested (request %d)",
+		host.Name, body.Request.ID)))
 	return nil
 }

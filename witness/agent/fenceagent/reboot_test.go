@@ -1,6 +1,10 @@
 package fenceagent
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -112,4 +116,33 @@ func selfFencingTimeLeft(p *pair) time.Duration {
 	}
 	p.t.Fatal("SBD is never accepted as evidence")
 	return 0
+}
+
+// TestHungSubmissionDoesNotBlockSelfFencing checks that the agent accepts SBD as evidence even if the
+// witness never responds to its fencing request.
+func TestHungSubmissionDoesNotBlockSelfFencing(t *testing.T) {
+	p := newSBDPair(t)
+	var submissions atomic.Int64
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost {
+			p.server.Config.Handler.ServeHTTP(w, r)
+			return
+		}
+		submissions.Add(1)
+		_, _ = io.Copy(io.Discard, r.Body) // The server notices a closed connection only after this.
+		<-r.Context().Done()
+	}))
+	t.Cleanup(server.Close)
+	exitCode := make(chan int, 1)
+	go func() {
+		code, _, _ := runWithInput(t, "action=reboot\nplug=n1\nurl="+server.URL)
+		exitCode <- code
+	}()
+	p.waitUntil("a submission", func() bool { return submissions.Load() > 0 })
+	p.passTime(time.Minute)
+	p.decide()
+	if code := <-exitCode; code != exitOK || submissions.Load() > 2 {
+		t.Errorf("got exit code %d after %d submissions, want success without further retries",
+			code, submissions.Load())
+	}
 }

@@ -196,9 +196,9 @@ func (a *agent) submitRequest(
 	var body api.RequestStatusBody
 	request := a.newFenceRequest(h, requester, op)
 	request.IdempotencyKey = key
-	a.submitting.Lock()
+	a.submitting.Store(true)
 	err := a.client.post(ctx, "/v1/fences", request, &body)
-	a.submitting.Unlock()
+	a.submitting.Store(false)
 	var apiErr *api.Error
 	switch {
 	case errors.As(err, &apiErr) && apiErr.Request != 0: // The request has finished without success.
