@@ -45,7 +45,10 @@ func startBrowser(t *testing.T, host *lab.Host, p profile) *browser {
 	process := host.MustStart(t, lab.Command{
 		Name: "chromium",
 		Dir:  home,
-		Env:  []string{"HOME=" + home, "TMPDIR=" + home, "TZ=UTC"},
+		// Chromium 148 adds FC_FONTATIONS to its own environment while other threads read that
+		// environment, and about one start in a hundred crashed under load. If the variable already
+		// exists, the C library does not have to reallocate the environment.
+		Env: []string{"HOME=" + home, "TMPDIR=" + home, "TZ=UTC", "FC_FONTATIONS=1"},
 		Argv: []string{
 			// As root, Chromium would give its threads priority over all witnesses on the machine.
 			"setpriv", "--bounding-set=-sys_nice",
