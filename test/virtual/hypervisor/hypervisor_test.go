@@ -203,7 +203,7 @@ func TestGuestWatchdogCountsOnlyIfAccepted(t *testing.T) {
 	e.cutOffHypervisor(t)
 	e.witnesses.WaitView(t, "a blocked failover", func(v patroni.ClusterView) bool { return v.IsBlocked() })
 	lab.Sleep(t, 5*time.Second) // An accepted watchdog would count 1 s after the lease has expired.
-	e.waitForOutput(t, "status", "failover is blocked", "the watchdog of db1 does not count")
+	e.waitForOutput(t, "status", "failover is blocked", "A watchdog alone is not enough, because host db1 is a VM")
 
 	e.applyConfig(t, "guest_watchdog: assume,", nil)
 	e.waitForFailover(t, "Details: it counts as self-fenced")
