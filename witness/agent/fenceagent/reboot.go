@@ -82,7 +82,9 @@ func isPowerOffForReboot(r *api.Request) bool {
 
 // cancelRequest returns nil only if no device has received or will receive a command for the request.
 func (a *agent) cancelRequest(ctx context.Context, id uint64) error {
-	reason := api.ReasonRequest{By: a.author(), Reason: "SBD has reset the node, so no power-off is needed"}
+	reason := api.ReasonRequest{
+		By: a.author(), Reason: "the node is considered self-fenced by SBD, so no power-off is needed",
+	}
 	var body api.RequestStatusBody
 	return a.client.post(ctx, fmt.Sprintf("/v1/requests/%d/cancel", id), reason, &body)
 }
