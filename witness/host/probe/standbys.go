@@ -62,17 +62,26 @@ func checkSyncStandbys(s *witness.State, c *cluster.Cluster, standbys []standby)
 }
 
 // unreachableSince reports whether at least two witnesses have lost contact with the host of a
-// member under the current primary, and when the first of them did.
+// member under the current primary, and when the first of them did. The host is not lost if
+// it is still connected to one of these witnesses, because a firewall then blocks only the probes.
 func unreachableSince(s *witness.State, c *cluster.Cluster, member string) (since entry.Time, lost bool) {
 	spec := c.Spec.Member(member)
 	if spec == nil {
 		return 0, false
 	}
 	var times []entry.Time
-	for _, sig := range s.Host(spec.Host).Signals {
-		if sig.Kind == host.SignalReach && sig.IsEvidence(s.Term, s.Now, c.PrimarySince) {
-			times = append(times, sig.ObservedAt)
+	signals := s.Host(spec.Host).Signals
+	for _, sig := range signals {
+		if sig.Kind != host.SignalReach || !sig.IsEvidence(s.Term, s.Now, c.PrimarySince) {
+			continue
 		}
+		isOpenSession := func(other host.Signal) bool {
+			return other.Kind == host.SignalSession && other.Witness == sig.Witness && !other.Down
+		}
+		if slices.ContainsFunc(signals, isOpenSession) {
+			return 0, false
+		}
+		times = append(times, sig.ObservedAt)
 	}
 	if len(times) < 2 {
 		return 0, false

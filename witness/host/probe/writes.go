@@ -29,12 +29,15 @@ const (
 	maxFastPollTime  = 2 * time.Minute // maxFastPollTime limits how long fast polling lasts.
 	// failuresUntilReport is the number of failed checks after which an outage is reported.
 	failuresUntilReport = 2
+	// withdrawalInterval is the time that a queued report gets to reach the Raft log before an
+	// outdated report of an outage is withdrawn again.
+	withdrawalInterval = 10 * time.Second
 )
 
 // WriteProber measures write outages. It finds the interval in which a primary stopped accepting
 // writes, and the interval in which writes resumed. Like a load balancer, it polls Patroni on the
-// primary of each cluster. Only reports use the results. Set the exported fields before calling
-// Run.
+// primary of each cluster. Only reports and the health status use the results. Set the exported
+// fields before calling Run.
 type WriteProber struct {
 	Node   witness.Node
 	Log    *slog.Logger
@@ -172,6 +175,7 @@ type primaryRecord struct {
 	connURL      string    // connURL is the URL of the member's PostgreSQL.
 	lastFailure  time.Time // lastFailure is when the most recent failed check was sent.
 	lastWritable time.Time // lastWritable is when the most recent successful check was sent.
+	lastReport   time.Time // lastReport is when the most recent observation was queued.
 	outageSeenAt time.Time // outageSeenAt is the time of the first failure after lastWritable.
 	// tries counts the unanswered queries before the first success, and selects the next address of
 	// the host.
@@ -288,9 +292,17 @@ func (r *writeWatcher) pollPrimary(ctx context.Context, c *cluster.Cluster) {
 		r.recordFailure(sent, err)
 		return
 	}
+	isolated := r.prober.Node.View().NoQuorumFor > 0
+	ownReport := slices.IndexFunc(c.WritesStopped, func(w cluster.WriteObservation) bool {
+		return w.Witness == r.prober.Node.Name() && w.Epoch == primary.epoch
+	})
 	switch {
 	case primary.outageReported:
 		r.queueObservation(true, r.elapsedAt(primary.lastFailure), time.Now())
+	case ownReport >= 0 && !isolated && time.Since(primary.lastReport) > withdrawalInterval:
+		// This witness has restarted since it reported an outage, or its queue was full when the
+		// outage ended.
+		r.queueObservation(true, c.WritesStopped[ownReport].Before, time.Now())
 	case primary.lastWritable.IsZero():
 		// If this witness has just started, it may not know how long the primary has been writable.
 		if after, ok := r.lastUnwritableTime(c); ok {
@@ -301,7 +313,7 @@ func (r *writeWatcher) pollPrimary(ctx context.Context, c *cluster.Cluster) {
 	primary.outageSeenAt = time.Time{}
 	primary.failures = 0
 	primary.outageReported = false
-	primary.isolated = r.prober.Node.View().NoQuorumFor > 0
+	primary.isolated = isolated
 }
 
 // errNoLease means that a primary responds again after an outage, but has lost its lease meanwhile.
@@ -394,6 +406,7 @@ func (r *writeWatcher) elapsedAt(t time.Time) entry.Time { return r.prober.Node.
 // the queue is full, the observation is dropped, because it would be outdated by the time it was
 // written.
 func (r *writeWatcher) queueObservation(started bool, after entry.Time, before time.Time) {
+	r.primary.lastReport = time.Now()
 	select {
 	case r.prober.observations <- cluster.WriteObservation{
 		Witness: r.prober.Node.Name(), Cluster: r.cluster, Epoch: r.primary.epoch, Member: r.primary.member,

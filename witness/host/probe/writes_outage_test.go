@@ -226,6 +226,21 @@ func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
 	})
 }
 
+func TestSynchronousStandbyBehindAFirewallIsNotLost(t *testing.T) {
+	withOutageFixture(t, func(r *outageFixture) {
+		r.withLock(func() { r.replication = `{"application_name":"pg2","sync_state":"sync"}` })
+		r.node.Must(t, host.Observe{Witness: "w2", Items: []host.Observation{{Host: "h2", Kind: host.SignalSession}}})
+		for _, name := range []string{"w1", "w2", "w3"} {
+			down := host.Observation{Host: "h2", Kind: host.SignalReach, Down: true}
+			r.node.Must(t, host.Observe{Witness: name, Items: []host.Observation{down}})
+		}
+		time.Sleep(5 * time.Second)
+		if c := r.node.DemoCluster(); !c.AcceptsWrites() {
+			t.Errorf("the standby is connected, but the witnesses report no writes: %+v", c.WritesStopped)
+		}
+	})
+}
+
 func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
 	withOutageFixture(t, func(r *outageFixture) {
 		from := r.dropPackets(dropsPrimary)
@@ -237,5 +252,20 @@ func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
 		time.Sleep(time.Minute)
 		to := r.withLock(func() { r.replication = `{"application_name":"pg3","sync_state":"sync"}` })
 		r.wantOutage(from, to, outageResolution)
+	})
+}
+
+// TestOutdatedStopReportIsWithdrawn checks the reports that a witness made before it restarted. They
+// would otherwise keep the health status at "suspect" until the primary changes.
+func TestOutdatedStopReportIsWithdrawn(t *testing.T) {
+	withOutageFixture(t, func(r *outageFixture) {
+		now, c := r.node.View().Now, r.node.DemoCluster()
+		r.node.Must(t, cluster.WriteObservation{
+			Witness: "w1", Cluster: c.Name, Epoch: c.Epoch, Member: c.Primary, After: now, Before: now,
+		})
+		time.Sleep(5 * time.Second)
+		if c := r.node.DemoCluster(); len(c.WritesStopped) > 0 {
+			t.Errorf("the primary accepts writes, but these reports remain: %+v", c.WritesStopped)
+		}
 	})
 }
