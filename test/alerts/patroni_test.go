@@ -76,11 +76,17 @@ func setUpPatroni(t *testing.T) (*testEnv, []fault) {
 			detectionEvent: leaseLostEvent,
 			inject:         failover(func(m *patroni.Member) { m.Signal(syscall.SIGSTOP) }),
 		},
-		{name: "the standby loses its power", kind: alert.Degraded, detectionEvent: "signal", inject: func() func() {
-			m := db.Replica(primary())
-			r.cutPower(t, m.Host)
-			return func() { boot(m) }
-		}},
+		{
+			name:           "the only standby loses its power",
+			kind:           alert.Unprotected,
+			wantText:       "is not connected to the witnesses",
+			detectionEvent: "signal",
+			inject: func() func() {
+				m := db.Replica(primary())
+				r.cutPower(t, m.Host)
+				return func() { boot(m) }
+			},
+		},
 		{name: "Patroni is left paused", kind: alert.Unprotected, wantText: "resume", inject: func() func() {
 			db.Patronictl(t, "pause")
 			return func() { db.Patronictl(t, "resume") }

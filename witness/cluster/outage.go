@@ -37,7 +37,7 @@ const (
 // WriteObservation is the Raft log command with which a witness reports that the primary of an
 // epoch has started or stopped accepting writes. The witness polls Patroni, so it only knows that
 // the change happened between two polls. Times are on the scale of entry.Log.Elapsed. Observations
-// are used for reports, and no decision depends on them.
+// are used for reports and the health status. No failover or power-off depends on them.
 type WriteObservation struct {
 	Witness string `json:"from"`
 	Cluster string `json:"cluster"`
@@ -84,6 +84,19 @@ func (r *Transition) Outage() (length, uncertainty time.Duration, ok bool) {
 // false while at least two witnesses report that the primary accepts none or cannot be queried.
 func (c *Cluster) AcceptsWrites() bool {
 	return c.Primary != "" && len(c.writeStopReports(c.Epoch)) < 2
+}
+
+// WitnessesReportingNoWrites returns the sorted names of the live witnesses that report that the
+// current primary accepts no writes or cannot be queried. It omits a witness that is down, because
+// that witness cannot withdraw its report.
+func (v View) WitnessesReportingNoWrites(c *Cluster) (names []string) {
+	for _, report := range c.writeStopReports(c.Epoch) {
+		if slices.Contains(v.Alive, report.Witness) {
+			names = append(names, report.Witness)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // writeStopReports returns the reports that the primary of an epoch has stopped accepting writes,

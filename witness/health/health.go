@@ -271,7 +271,8 @@ var Causes = []CauseInfo{
 	},
 	{CausePrimaryUnresponsive, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
 	{
-		CausePrimaryUnhealthy, Suspect, "the primary reports that its database is not running or not healthy",
+		CausePrimaryUnhealthy, Suspect,
+		"the primary does not accept writes, or reports that its database is not running or not healthy",
 		"if this persists, check the log of the primary",
 	},
 	{CauseMembershipUnstable, Suspect, "the nodes of a corosync cluster do not agree on their membership yet", ""},

@@ -262,6 +262,31 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	}
 }
 
+// IsHostDisconnected reports whether a host that was connected to the witnesses no longer is. It has
+// no connection to a live witness, and has either lost its connections or is unreachable for a
+// majority. This shows the loss of a member before its lease expires. The result is false for a host
+// behind a firewall, and for a host behind NAT, whose connections the witnesses do not recognize.
+//
+// It accepts signals from an earlier Raft term, because the Raft leader may have failed together
+// with the host. It must therefore never be a reason to fence a host.
+func (v View) IsHostDisconnected(host string) bool {
+	var wasConnected, lostSession bool
+	unreachableCount := 0
+	for _, sig := range v.State.Host(host).Signals {
+		isDown := sig.IsEvidence(sig.Term, v.Now, 0)
+		switch {
+		case sig.Kind == SignalSession && !sig.Down && slices.Contains(v.awaitedWitnesses(host), sig.Witness):
+			return false
+		case sig.Kind == SignalSession:
+			wasConnected = true
+			lostSession = lostSession || isDown
+		case sig.Kind == SignalReach && isDown:
+			unreachableCount++
+		}
+	}
+	return lostSession || wasConnected && unreachableCount > len(v.Voters)/2
+}
+
 // WasRecentlyUnreachable reports whether any witness cannot connect to the host, or could not until
 // less than signalMaxAge ago. Fast failover does not count on a candidate on such a host, because
 // after a network outage a healthy primary may just be the last host to return.

@@ -116,9 +116,11 @@ func (c *company) plantRisks() {
 	}
 	c.stopReplica("wiki")
 	lab.Wait(c.t, patience, "the expiry of the replica of wiki", func(ctx context.Context) error {
-		var body struct{ Cluster lab.ClusterStatus }
+		var body struct{ Cluster adminapi.ClusterView }
 		err := c.Get(ctx, "/v1/clusters/wiki", &body)
-		return errors.Join(err, lab.ErrorUnless(body.Cluster.Health.Cause == health.CauseNoCandidate, body))
+		isAbsent := func(m api.MemberView) bool { return m.Role == api.RoleAbsent }
+		hasExpired := slices.ContainsFunc(body.Cluster.Members, isAbsent)
+		return errors.Join(err, lab.ErrorUnless(hasExpired && body.Cluster.Health.Cause == health.CauseNoCandidate, body))
 	})
 	c.Ctl(c.t, "apply", "-f", examplePath(c.t, "quorate.yaml"), "--prune", "--yes", "wiki")
 }

@@ -234,6 +234,9 @@ func onlyPositionsChanged(old, c *cluster.Cluster) bool {
 	if old.KindState != c.KindState || !slices.Equal(old.Transitions, c.Transitions) {
 		return false
 	}
+	if !slices.Equal(old.WritesStopped, c.WritesStopped) {
+		return false
+	}
 	return slices.EqualFunc(old.Members, c.Members, func(a, b cluster.Member) bool {
 		a.Position = b.Position
 		return a == b

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -36,4 +37,19 @@ func TestCachedConditionsMatchFullEvaluation(t *testing.T) {
 		}
 		must.Equal(t, fmt.Sprint(w.evaluator.LastConditions()), fmt.Sprint(w.evaluator.Evaluate(v, healths)), step)
 	}
+}
+
+// TestWriteOutageIsEvaluatedAtOnce uses a cluster that is not in the next round-robin batch. Reports
+// about writes do not change the version of a cluster.
+func TestWriteOutageIsEvaluatedAtOnce(t *testing.T) {
+	w := newFixture(t, 4*roundRobinBatch)
+	w.evaluator.Conditions(w.View())
+	c, now := w.State().Cluster("c9"), w.State().Elapsed()
+	for _, name := range witnessNames[:2] {
+		w.Must(t, cluster.WriteObservation{
+			Witness: name, Cluster: c.Name, Epoch: c.Epoch, Member: c.Primary, After: now, Before: now,
+		})
+	}
+	w.evaluator.Conditions(w.View())
+	must.Contain(t, fmt.Sprint(w.evaluator.LastConditions()), "does not accept writes")
 }

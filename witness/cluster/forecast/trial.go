@@ -50,6 +50,8 @@ type trial struct {
 	member   string           // The member that fails.
 	host     string           // The host of that member.
 
+	disconnected []string // The replicas that had lost contact with the witnesses before the trial.
+
 	wasReleased bool             // The cluster has been without a primary during the trial.
 	events      []scheduledEvent // The events that are still to come, in order of time.
 
@@ -129,6 +131,7 @@ func (t *trial) simulate() {
 		t.Alive = t.failure.SurvivingWitnesses(t.Presence)
 	}
 	t.model.scheduleFailure(t)
+	t.expireDisconnectedReplicas()
 	for range maxSteps {
 		verdict := witness.Evaluate(t.View, c.Name)
 		if t.rule == "" {
@@ -358,6 +361,24 @@ func (t *trial) expireLeases() {
 	}
 	t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
 	t.model.epochEnded(t)
+}
+
+// expireDisconnectedReplicas expires the leases of the replicas that had lost contact with the
+// witnesses before the trial. The forecast must not count on their return.
+func (t *trial) expireDisconnectedReplicas() {
+	if !t.original.Traits().SinglePrimary {
+		return
+	}
+	var ids []int64
+	for _, m := range t.original.Members {
+		if m.Name != t.original.Primary && t.before.Clusters().Hosts().IsHostDisconnected(m.Host) {
+			ids = append(ids, m.Lease)
+			t.disconnected = append(t.disconnected, m.Name)
+		}
+	}
+	if len(ids) > 0 {
+		t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
+	}
 }
 
 // losesMember reports whether a member of the cluster fails in the trial.

@@ -188,11 +188,11 @@ func (p *Predictor) appendMemberProfile(profile []byte, name string) []byte {
 }
 
 // appendHostProfile appends the signals about a host and the rules for its power-off. It reports
-// false if the host is fenced, unreachable or rejected, or has reached its fence limit.
+// false if the host is fenced, unreachable, disconnected or rejected, or has reached its fence limit.
 func (p *Predictor) appendHostProfile(profile []byte, name string) ([]byte, bool) {
 	s, c := p.view.State, p.cluster
 	state := s.Host(name)
-	if state.Fenced || s.PendingPowerOff(name) != nil {
+	if state.Fenced || s.PendingPowerOff(name) != nil || p.view.Clusters().Hosts().IsHostDisconnected(name) {
 		return nil, false
 	}
 	// The limit may or may not end during a trial, depending on the times of the earlier power-offs.

@@ -290,14 +290,19 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 	eligible, others := findCandidates(s, c)
 	text := fmt.Sprintf("%s can take over from %s", strings.Join(eligible, " and "), c.Primary)
 	if len(eligible) == 0 {
-		text = fmt.Sprintf("no replica of %s can take over from primary %s. %s", c.Name, c.Primary,
-			cluster.FormatIneligibleList(others))
+		text = describeNoCandidate(c, others)
 	}
 	return len(eligible) > 0, health.Finding{
 		Rule:    "candidate.exists",
 		Verdict: health.VerdictOf(len(eligible) > 0),
 		Text:    text,
 	}
+}
+
+// describeNoCandidate says that no replica can take over. reasons has one sentence for each replica.
+func describeNoCandidate(c *cluster.Cluster, reasons []string) string {
+	return fmt.Sprintf("no replica of %s can take over from primary %s. %s", c.Name, c.Primary,
+		cluster.FormatIneligibleList(reasons))
 }
 
 // ruleBlastRadius requires that powering off the named host leaves no cluster on it with too many

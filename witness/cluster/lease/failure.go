@@ -12,7 +12,7 @@ import (
 // replicated copy of an acknowledged write.
 func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failure) error {
 	lost := func(member string) bool { return f.LosesHost(c.Spec.Member(member).Host) }
-	eligible, _ := findCandidates(v.State, c)
+	eligible, _ := findConnectedCandidates(v, c)
 	survivors := 0
 	for _, member := range eligible {
 		if !lost(member) {

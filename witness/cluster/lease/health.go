@@ -37,7 +37,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return h
 	}
 	report := state.Replica(c.Primary).Report
-	hasCandidate, candidateFinding := ruleCandidate(s, c)
+	eligible, ineligible := findConnectedCandidates(v, c)
 	switch to, _ := switchoverTarget(s, c); {
 	case s.PendingPowerOff(c.PrimaryHost) != nil:
 		return newHealth(health.CauseFencing, "%s, the host of primary %s, is being fenced",
@@ -64,8 +64,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case report.WritesBlocked != "":
 		return newHealth(health.CausePrimaryUnhealthy, "primary %s does not accept writes. Reason: %s",
 			c.Primary, report.WritesBlocked)
-	case !hasCandidate:
-		return newHealth(health.CauseNoCandidate, "%s", candidateFinding.Text)
+	case len(eligible) == 0:
+		return newHealth(health.CauseNoCandidate, "%s", describeNoCandidate(c, ineligible))
 	case CheckSurvivesPeer(c, c.Primary) != nil:
 		return newHealth(health.CauseNoCandidate, "%s", CheckSurvivesPeer(c, c.Primary))
 	case !c.ProtectsLeaderKey():
@@ -77,18 +77,31 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 			"automatic failover is unavailable. The cluster uses no fence devices, "+
 				"and primary %s lacks the required self-fencing (such as a watchdog)", c.Primary)
 	}
-	eligible, _ := findCandidates(s, c)
 	if !slices.ContainsFunc(eligible, func(member string) bool { return checkServiceReachable(c, member) == nil }) {
 		return newHealth(health.CausePrimaryUnhealthy, "a failover may not restore service. Reason: %s",
 			checkServiceReachable(c, eligible[0]))
 	}
-	return withApplyLag(s, c, v.NextFailureHealth(c))
+	return withApplyLag(c, eligible, v.NextFailureHealth(c))
+}
+
+// findConnectedCandidates is like findCandidates, but also excludes the replicas that have lost
+// contact with the witnesses while their sessions are still valid. The health status, forecasts and
+// the check of a requested failover use it, but the rules for a promotion do not.
+func findConnectedCandidates(v cluster.View, c *cluster.Cluster) (eligible, others []string) {
+	candidates, others := findCandidates(v.State, c)
+	for _, member := range candidates {
+		if v.Hosts().IsHostDisconnected(c.Spec.Member(member).Host) {
+			others = append(others, cluster.FormatIneligible(member, "it is not connected to the witnesses"))
+		} else {
+			eligible = append(eligible, member)
+		}
+	}
+	return eligible, others
 }
 
 // withApplyLag lowers a good health status if every candidate would have to apply a backlog of
-// changes before it could be promoted. The cluster must have at least one candidate.
-func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) health.Health {
-	eligible, _ := findCandidates(s, c)
+// changes before it could be promoted. The list of candidates must not be empty.
+func withApplyLag(c *cluster.Cluster, eligible []string, h health.Health) health.Health {
 	best := slices.MinFunc(eligible, func(a, b string) int { return cmp.Compare(ApplyLag(c, a), ApplyLag(c, b)) })
 	lag := ApplyLag(c, best)
 	if lag == 0 || h.Status != health.Protected && h.Status != health.Partial {
@@ -191,6 +204,8 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
 		notReady := checkRunning(s, c, spec.Name)
+		// Without a primary, the last report of a lost member still matters for the advice below.
+		isLostReplica := !c.LacksLivePrimary() && v.Hosts().IsHostDisconnected(spec.Host)
 		switch {
 		// After a restore from a backup, no member is promoted until every other member has
 		// reported or is confirmed off.
@@ -201,7 +216,7 @@ func (k Kind) Remediate(v cluster.View, builder *cluster.RemediationBuilder) {
 				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			stuck = false // Accepting data loss would not override this rule.
 		case spec.Name == c.Primary || builder.AddStepsIfHostOff(spec):
-		case StateOf(c).Replica(spec.Name).Session == 0:
+		case StateOf(c).Replica(spec.Name).Session == 0 || isLostReplica:
 			builder.AddIneligible(spec, "is not connected to the witnesses")
 			advice := "the agent of " + spec.Name + " is not connected. Start the agent"
 			if StateOf(c).Latest.Epoch == 0 { // A cluster with replicated data cannot be using `witness-agent exec`.

@@ -7,7 +7,7 @@ import (
 // CheckSuccessor returns an error if no member could be promoted after a hypothetical failure, such
 // as the loss of a site. It applies Patroni's rules for the leader race to the surviving members.
 func (Kind) CheckSuccessor(view cluster.View, c *cluster.Cluster, failure *cluster.Failure) error {
-	race := newLeaderRace(view.State, c)
+	race := newConnectedRace(view, c)
 	for i := range c.Members {
 		m := &c.Members[i]
 		if p := race.keys.Member(m.Name); p != nil && failure.LosesHost(m.Host) {

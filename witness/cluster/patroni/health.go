@@ -22,7 +22,26 @@ func (Kind) Health(view cluster.View, c *cluster.Cluster) health.Health {
 	if h, sign := detectPrimaryDisruption(view, c); sign {
 		return h
 	}
-	return assessNextFailure(view, c)
+	return withWriteOutage(view, c, assessNextFailure(view, c))
+}
+
+// withWriteOutage adds to a health status that the primary accepts no writes, if at least two
+// witnesses report that. A good status becomes "suspect". An unprotected cluster keeps its status,
+// because that status has the next steps and is notified sooner.
+func withWriteOutage(view cluster.View, c *cluster.Cluster, h health.Health) health.Health {
+	witnesses := view.WitnessesReportingNoWrites(c)
+	if len(witnesses) < 2 {
+		return h
+	}
+	outage := fmt.Sprintf("primary %s does not accept writes or cannot be queried (reported by %s)",
+		c.Primary, strings.Join(witnesses, ", "))
+	if !h.Status.OK() {
+		h.Reason += ". Also, " + outage
+		return h
+	}
+	return health.New(c.Name, health.CausePrimaryUnhealthy,
+		"check the Patroni log on "+textutil.OrDefault(c.PrimaryHost, c.Primary)+
+			", and check whether commits are waiting for a synchronous standby", "%s", outage)
 }
 
 // healthWithoutPrimary returns the health of a cluster that has no primary. The cluster either
@@ -163,14 +182,14 @@ func detectPrimaryDisruption(view cluster.View, c *cluster.Cluster) (health.Heal
 // would happen if that primary failed now. It evaluates the rules for an automatic power-off in
 // advance, so that an operator can fix a problem before it blocks a failover.
 func assessNextFailure(view cluster.View, c *cluster.Cluster) health.Health {
-	candidate, _ := checkCandidateExists(view.State, c)
+	race := newConnectedRace(view, c)
 	switch {
 	case c.Settings.Pause:
 		return health.New(c.Name, health.CausePaused, "",
 			"%s is in maintenance mode (Patroni is paused) and does not fail over", c.Name)
-	case !candidate:
+	case !race.hasCandidate():
 		return health.New(c.Name, health.CauseNoCandidate, "", "no replica could take over if primary %s failed. %s",
-			c.Primary, describeIneligibleMembers(view, c))
+			c.Primary, race.describeIneligibleMembers())
 	case !c.ProtectsLeaderKey():
 		return health.New(c.Name, health.CauseUnfenced, "",
 			"%s is primary. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
@@ -181,9 +200,9 @@ func assessNextFailure(view cluster.View, c *cluster.Cluster) health.Health {
 
 // describeIneligibleMembers returns a sentence for each configured member, other than the
 // primary, that could not take over, together with the reason.
-func describeIneligibleMembers(view cluster.View, c *cluster.Cluster) string {
+func (r *leaderRace) describeIneligibleMembers() string {
 	var out []string
-	race := newLeaderRace(view.State, c)
+	c := r.cluster
 	for _, spec := range c.Spec.Members {
 		if spec.Name == c.Primary {
 			continue
@@ -191,13 +210,13 @@ func describeIneligibleMembers(view cluster.View, c *cluster.Cluster) string {
 		m := c.MemberNamed(spec.Name)
 		if m == nil {
 			reason := "it is not connected to the witnesses"
-			if view.State.Host(spec.Host).Fenced {
+			if r.registry.Host(spec.Host).Fenced {
 				reason = "its host is fenced"
 			}
 			out = append(out, cluster.FormatIneligible(spec.Name, reason))
 			continue
 		}
-		if err := race.checkCandidate(m); err != nil {
+		if err := r.checkCandidate(m); err != nil {
 			out = append(out, cluster.FormatIneligible(m.Name, err.Error()))
 		}
 	}

@@ -105,10 +105,8 @@ func addResumeStep(builder *cluster.RemediationBuilder) {
 // addMemberRecoverySteps adds the steps that bring back each configured member that could not take
 // over from the primary.
 func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuilder) {
-	race := newLeaderRace(builder.State, builder.Cluster)
-	hasCandidate := slices.ContainsFunc(builder.Cluster.Members, func(m cluster.Member) bool {
-		return m.Name != builder.Cluster.Primary && race.checkCandidate(&m) == nil
-	})
+	race := newConnectedRace(view, builder.Cluster)
+	hasCandidate := race.hasCandidate()
 	for i := range builder.Cluster.Spec.Members {
 		spec := &builder.Cluster.Spec.Members[i]
 		if spec.Name == builder.Cluster.Primary {
@@ -117,8 +115,10 @@ func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuild
 		if addStepsIfFencedBeforeRestore(builder, spec) || builder.AddStepsIfHostOff(spec) {
 			continue
 		}
-		switch m := builder.Cluster.MemberNamed(spec.Name); {
-		case m == nil && builder.Cluster.FormerPrimaryOn(spec.Host) != nil:
+		m := builder.Cluster.MemberNamed(spec.Name)
+		isDisconnected := m == nil || slices.Contains(race.disconnected, m.Name)
+		switch {
+		case isDisconnected && builder.Cluster.FormerPrimaryOn(spec.Host) != nil:
 			// A restart of Patroni 3.0 would release the commits that wait for the promoted
 			// standby.
 			builder.AddIneligible(spec, "is not connected to the witnesses")
@@ -126,10 +126,10 @@ func addMemberRecoverySteps(view cluster.View, builder *cluster.RemediationBuild
 				"It should rejoin when its host %s is reachable again. "+
 				"If it does not rejoin, stop PostgreSQL on that host first, and then restart Patroni",
 				spec.Name, spec.Host), "", "")
-		case m == nil && view.Hosts().IsHostUnresponsive(spec.Host):
+		case isDisconnected && view.Hosts().IsHostUnresponsive(spec.Host):
 			builder.AddIneligible(spec, "is not connected to the witnesses")
 			addUnresponsiveHostSteps(view, builder, spec)
-		case m == nil:
+		case isDisconnected:
 			builder.AddIneligible(spec, "is not connected to the witnesses")
 			advice := fmt.Sprintf("if %s does not rejoin automatically, restart Patroni on %s:", spec.Name, spec.Host)
 			builder.AddStep(advice, spec.Host, restartPatroni)

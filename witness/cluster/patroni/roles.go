@@ -2,6 +2,7 @@ package patroni
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
@@ -16,6 +17,8 @@ type leaderRace struct {
 	registry *cluster.Registry
 	cluster  *cluster.Cluster
 	keys     eligibility.Cluster
+	// disconnected lists the replicas that newConnectedRace has excluded.
+	disconnected []string
 }
 
 // newLeaderRace parses the current keys of a cluster, and adds what the witnesses know about the
@@ -46,6 +49,31 @@ func newLeaderRace(s *cluster.Registry, c *cluster.Cluster) *leaderRace {
 		r.keys.LeaderDown = true
 	}
 	return r
+}
+
+// newConnectedRace is like newLeaderRace, but also excludes the replicas that have lost contact with
+// the witnesses while their keys still exist. The health status, forecasts and the check of a
+// requested failover use it. In the real leader race, Patroni decides by the keys.
+func newConnectedRace(view cluster.View, c *cluster.Cluster) *leaderRace {
+	r := newLeaderRace(view.State, c)
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Name == c.Primary || !view.Hosts().IsHostDisconnected(m.Host) {
+			continue
+		}
+		r.disconnected = append(r.disconnected, m.Name)
+		if p := r.keys.Member(m.Name); p != nil {
+			p.State = "powered off" // The member neither races nor votes.
+		}
+	}
+	return r
+}
+
+// hasCandidate reports whether any replica could take over after a failure of the primary.
+func (r *leaderRace) hasCandidate() bool {
+	return slices.ContainsFunc(r.cluster.Members, func(m cluster.Member) bool {
+		return m.Name != r.cluster.Primary && r.checkCandidate(&m) == nil
+	})
 }
 
 // checkCandidate returns an error if a member could not take over after a failure of the primary.
@@ -79,6 +107,8 @@ func (r *leaderRace) checkMember(m *cluster.Member, patroniRule func(*eligibilit
 		return errors.New("its host is fenced")
 	case r.registry.Host(m.Host).IsBlocklisted():
 		return errors.New("its host may be on the Ceph blocklist")
+	case slices.Contains(r.disconnected, m.Name):
+		return errors.New("it is not connected to the witnesses")
 	case reported == nil: // The name in the member key is not valid UTF-8.
 		return errors.New("its state cannot be read")
 	}
@@ -103,7 +133,7 @@ func listCandidates(view cluster.View, c *cluster.Cluster) (eligible []string, i
 			eligible = append(eligible, c.Members[i].Name)
 		}
 	}
-	return eligible, describeIneligibleMembers(view, c)
+	return eligible, race.describeIneligibleMembers()
 }
 
 // CurrentPrimary returns the member that clients should use as the primary, or "" if there is none.

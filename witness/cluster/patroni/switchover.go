@@ -110,7 +110,7 @@ func checkAnySwitchoverCandidate(registry *cluster.Registry, c *cluster.Cluster)
 	}
 	if ok, finding := checkCandidateExists(registry, c); !ok {
 		finding.Text = fmt.Sprintf("no replica of %s can take over from %s. %s",
-			c.Name, c.Primary, describeIneligibleMembers(cluster.View{State: registry}, c))
+			c.Name, c.Primary, newLeaderRace(registry, c).describeIneligibleMembers())
 		return false, finding
 	}
 	// A replica could take over in a failover, but none meets the stricter rules for a switchover.
