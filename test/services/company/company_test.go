@@ -120,7 +120,8 @@ func (c *company) plantRisks() {
 		err := c.Get(ctx, "/v1/clusters/wiki", &body)
 		isAbsent := func(m api.MemberView) bool { return m.Role == api.RoleAbsent }
 		hasExpired := slices.ContainsFunc(body.Cluster.Members, isAbsent)
-		return errors.Join(err, lab.ErrorUnless(hasExpired && body.Cluster.Health.Cause == health.CauseNoCandidate, body))
+		hasNoCandidate := body.Cluster.Health.Cause == health.CauseNoCandidate
+		return errors.Join(err, lab.ErrorUnless(hasExpired && hasNoCandidate, body))
 	})
 	c.Ctl(c.t, "apply", "-f", examplePath(c.t, "quorate.yaml"), "--prune", "--yes", "wiki")
 }
