@@ -86,7 +86,15 @@ func unreachableSince(s *witness.State, c *cluster.Cluster, member string) (sinc
 	if len(times) < 2 {
 		return 0, false
 	}
-	return slices.Min(times), true
+	since = slices.Min(times)
+	// If the host stayed connected for long after the probes began to fail, it was behind a firewall.
+	// It was then lost only when its connections ended.
+	for _, sig := range signals {
+		if sig.Kind == host.SignalSession && sig.Down && sig.ObservedAt.Sub(since) > recentFailureWindow {
+			since = sig.ObservedAt
+		}
+	}
+	return since, true
 }
 
 // isStrictlySynchronous reports whether Patroni blocks commits while it has no synchronous standby.

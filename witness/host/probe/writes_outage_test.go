@@ -238,6 +238,22 @@ func TestSynchronousStandbyBehindAFirewallIsNotLost(t *testing.T) {
 		if c := r.node.DemoCluster(); !c.AcceptsWrites() {
 			t.Errorf("the standby is connected, but the witnesses report no writes: %+v", c.WritesStopped)
 		}
+
+		// If the standby fails later, the outage does not start when the firewall was set up.
+		report := func(name, kind string) {
+			down := host.Observation{Host: "h2", Kind: kind, Down: true}
+			r.node.Must(t, host.Observe{Witness: name, Items: []host.Observation{down}})
+		}
+		for range 12 {
+			report("w1", host.SignalReach)
+			report("w2", host.SignalReach)
+			time.Sleep(5 * time.Second)
+		}
+		from := r.node.View().Now
+		report("w2", host.SignalSession)
+		time.Sleep(5 * time.Second)
+		to := r.withLock(func() { r.replication = `{"application_name":"pg2","sync_state":"async"}` })
+		r.wantOutage(from, to, time.Second)
 	})
 }
 
