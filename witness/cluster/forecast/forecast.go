@@ -205,8 +205,8 @@ func (t *trial) describeBlocker() string {
 	case t.verdict.DecisiveRule == ruleUnfencedNode:
 		return "the failed node would keep the quorum device's vote until an operator fences it. " +
 			"With the current setup, the witnesses would not fence it automatically"
-	case t.verdict.DecisiveRule == "candidate.exists" && len(t.disconnected) > 0:
-		return "the witnesses cannot reach any eligible replica. They have lost contact with " +
+	case i >= 0 && t.verdict.DecisiveRule == "candidate.exists" && len(t.disconnected) > 0:
+		return t.verdict.Findings[i].Text + ". The witnesses have lost contact with " +
 			strings.Join(t.disconnected, " and ")
 	case c.Primary == "":
 		return "no member could be promoted" + t.describeIneligibleMembers()

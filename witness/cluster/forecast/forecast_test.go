@@ -123,7 +123,7 @@ func TestSummaries(t *testing.T) {
 			config(`{"pause":true}`)),
 		"Reason: the cluster is in maintenance mode": newDemo(t, unfenced,
 			config(`{"pause":true}`)),
-		"Reason: the witnesses cannot reach any eligible replica": newDemo(t, nil,
+		"would not help. The witnesses have lost contact with pg2": newDemo(t, nil,
 			gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
 		"is in progress. Status: h1 will not be fenced until the primary's lease TTL has run out": newDemo(t, nil,
 			cluster.LeaseRevoke{ID: 1}),

@@ -370,10 +370,15 @@ func (t *trial) expireDisconnectedReplicas() {
 		return
 	}
 	var ids []int64
-	for _, m := range t.original.Members {
-		if m.Name != t.original.Primary && t.before.Clusters().Hosts().IsHostDisconnected(m.Host) {
+	for _, c := range t.State.ColocationGroup(t.original) {
+		for _, m := range c.Members {
+			if m.Name == c.Primary || !t.before.Clusters().Hosts().IsHostDisconnected(m.Host) {
+				continue
+			}
 			ids = append(ids, m.Lease)
-			t.disconnected = append(t.disconnected, m.Name)
+			if c.Name == t.original.Name {
+				t.disconnected = append(t.disconnected, m.Name)
+			}
 		}
 	}
 	if len(ids) > 0 {

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -90,13 +91,39 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 func findConnectedCandidates(v cluster.View, c *cluster.Cluster) (eligible, others []string) {
 	candidates, others := findCandidates(v.State, c)
 	for _, member := range candidates {
-		if v.Hosts().IsHostDisconnected(c.Spec.Member(member).Host) {
-			others = append(others, cluster.FormatIneligible(member, "it is not connected to the witnesses"))
+		if err := checkWithoutLostReplicas(v, c, c.Spec.Member(member).Host); err != nil {
+			others = append(others, cluster.FormatIneligible(member, err.Error()))
 		} else {
 			eligible = append(eligible, member)
 		}
 	}
 	return eligible, others
+}
+
+// checkWithoutLostReplicas returns an error if the members on a host could not take over the
+// colocation group of c once the sessions of all disconnected replicas have expired.
+func checkWithoutLostReplicas(v cluster.View, c *cluster.Cluster, hostName string) error {
+	if v.Hosts().IsHostDisconnected(hostName) {
+		return errors.New("it is not connected to the witnesses")
+	}
+	for _, grouped := range v.State.ColocationGroup(c) {
+		state := StateOf(grouped)
+		candidate := state.Replica(grouped.Spec.MemberOn(hostName).Name)
+		for _, m := range grouped.Spec.Members {
+			if m.Name == grouped.Primary || !v.Hosts().IsHostDisconnected(m.Host) {
+				continue
+			}
+			lost := *state.Replica(m.Name)
+			lost.Session = 0
+			if isLossAccepted(grouped, candidate.Member) || state.isExemptFromComparison(&lost, grouped.Residency()) {
+				continue
+			}
+			if err := checkHasAcknowledgedWrites(grouped, candidate, &lost); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // withApplyLag lowers a good health status if every candidate would have to apply a backlog of

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -43,5 +44,20 @@ func TestHealthIgnoresLostReplicas(t *testing.T) {
 	}
 	if f := forecast.Compute(env.View(), env.State().Cluster("db"), nil); f.Outcome != forecast.Down {
 		t.Errorf("both replicas are lost, but the forecast is %q", f.Summary)
+	}
+}
+
+// TestHealthWithLostSynchronousReplica checks that one lost replica is enough to block a failover,
+// because it may have the only copy of an acknowledged write.
+func TestHealthWithLostSynchronousReplica(t *testing.T) {
+	env := newDatabase(t, "abc", api.ModeSync)
+	env.reportHostDown("c")
+	const reason = "it could lack acknowledged writes that only c has received"
+	if h := env.View().Health("db"); h.Cause != health.CauseNoCandidate || !strings.Contains(h.Reason, reason) {
+		t.Errorf("the health is %+v", h)
+	}
+	f := forecast.Compute(env.View(), env.State().Cluster("db"), nil)
+	if f.Outcome != forecast.Down || !strings.Contains(f.Summary, reason) {
+		t.Errorf("the forecast is %q", f.Summary)
 	}
 }
