@@ -192,13 +192,14 @@ var serviceKinds = []Kind{
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "the primary of a cluster may have failed",
-		IfIgnored:   "the cluster fails over, unless the primary recovers and renews its lease in time",
+		IfIgnored:   "the cluster fails over if the primary loses its lease. Until then, writes may fail or hang",
 		Impact:      "Clients may be unable to use the primary. No failover has started yet.",
-		LikelyCauses: "The primary is unreachable, or reports that its database is not running. " +
+		LikelyCauses: "The primary is unreachable, accepts no writes, or reports that its database is not running. " +
 			"Alternatively, it is late in renewing its lease. The lease is a time-limited right to be the primary.",
 		Clears: "when the primary recovers or a failover starts",
 		Steps: "Check the database and the host of the primary.\n" +
-			"Check the network between the primary and the witnesses.",
+			"Check whether commits are waiting for a synchronous standby.\n" +
+			"Check the network between the primary and the witnesses, including access to Patroni's REST API.",
 	},
 	{
 		ID:           Switchover,

@@ -272,7 +272,8 @@ var Causes = []CauseInfo{
 	{CausePrimaryUnresponsive, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
 	{
 		CausePrimaryUnhealthy, Suspect,
-		"the primary does not accept writes, or reports that its database is not running or not healthy",
+		"the primary reports that its database is not running or not healthy, or it accepts no writes. " +
+			"For a Patroni cluster, this also applies if two witnesses can no longer query the primary",
 		"if this persists, check the log of the primary",
 	},
 	{CauseMembershipUnstable, Suspect, "the nodes of a corosync cluster do not agree on their membership yet", ""},

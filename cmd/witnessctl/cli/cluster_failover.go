@@ -34,6 +34,7 @@ and asks for confirmation. For a planned change, use "witnessctl switchover" ins
 What happens depends on the state of the cluster:
   healthy primary       refused, unless you pass --force
   suspect primary       the command powers off the host of the unresponsive or unhealthy primary
+  writes are blocked    refused if the primary itself is running, unless you pass --force
   failover in progress  the command only waits for the new primary
   failover blocked      the command prints the cause and the next step
 
@@ -259,8 +260,8 @@ func checkFailoverAllowed(view *adminapi.ClusterOverview, force bool) ([]api.Rem
 			failoverRefusal("cannot fail over cluster %s, because no replica would be promoted. %s",
 				c.Name, forecastReason(view.Forecast.Summary))
 	case c.Health.Status == health.Suspect && !isPrimaryFailing(c) && !force:
-		return switchover, failoverRefusal("no failover was started, because the primary %s has not failed. The "+
-			"witnesses report a different problem: %s. To fail over anyway, pass --force, which powers off host %s",
+		return switchover, failoverRefusal("no failover was started, because the primary %s is still running. The "+
+			"witnesses report this problem: %s. To fail over anyway, pass --force, which powers off host %s",
 			c.Primary, c.Health.Reason, c.PrimaryHost)
 	case c.Health.Status != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+

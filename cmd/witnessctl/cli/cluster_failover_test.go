@@ -148,7 +148,7 @@ func TestFailoverNeedsForceIfOnlyAReplicaIsSuspect(t *testing.T) {
 	if err == nil {
 		t.Fatal("a working primary would be powered off without --force")
 	}
-	must.Contain(t, err.Error(), "has not failed", "pg2 is unreachable")
+	must.Contain(t, err.Error(), "is still running", "pg2 is unreachable")
 	must.Get(checkFailoverAllowed(view, true))(t)
 }
 
