@@ -82,6 +82,8 @@ func TestWriteThroughADistantWitnessTakesOneLongRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
 		l.net.SetDelay(unequalDelay)
+		// The witnesses can need 30 s to learn the new delays. The transfer follows after placementDelay.
+		time.Sleep(placementDelay)
 		waitUntil(t, "a is the leader", l.nodes["a"].IsLeader)
 		var took []time.Duration
 		for range 21 {
