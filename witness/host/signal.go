@@ -262,7 +262,7 @@ func CheckSessionsLost(v View, host string) (bool, health.Finding) {
 	}
 }
 
-// IsHostDisconnected reports whether a host that was connected to the witnesses no longer is. It has
+// IsHostDisconnected reports whether a host has lost contact with the witnesses. Such a host has
 // no connection to a live witness, and has either lost its connections or is unreachable for a
 // majority. This shows the loss of a member before its lease expires. The result is false for a host
 // behind a firewall, and for a host behind NAT, whose connections the witnesses do not recognize.

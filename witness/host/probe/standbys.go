@@ -88,7 +88,7 @@ func unreachableSince(s *witness.State, c *cluster.Cluster, member string) (sinc
 	}
 	since = slices.Min(times)
 	// If the host stayed connected for long after the probes began to fail, it was behind a firewall.
-	// It was then lost only when its connections ended.
+	// In that case, the outage began when its connections ended.
 	for _, sig := range signals {
 		if sig.Kind == host.SignalSession && sig.Down && sig.ObservedAt.Sub(since) > recentFailureWindow {
 			since = sig.ObservedAt
