@@ -20,6 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 )
@@ -152,10 +154,27 @@ func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error
 	return s, failed
 }
 
-// startSampling writes samples.csv. The returned function ends the sampling and returns the samples.
+// describeDescriptors lists the file descriptors of a witness by kind, or returns the reason why it cannot.
+func describeDescriptors(n *lab.Node) string {
+	pids, err := n.Host.PIDs()
+	for _, pid := range pids {
+		process, _ := procfs.NewProc(pid) // If the process has exited, Comm returns no name.
+		if name, _ := process.Comm(); name == "witnessd" {
+			counts, err := countDescriptors(process)
+			if err != nil {
+				return err.Error()
+			}
+			return formatCounts(counts)
+		}
+	}
+	return errors.Join(errors.New("witnessd does not run"), err).Error()
+}
+
+// startSampling writes samples.csv and descriptors.log.
+// The returned function ends the sampling and returns the samples.
 func (d *deployment) startSampling(t *testing.T) func() []sample {
 	var samples []sample
-	file := d.createLog(t, "samples.csv")
+	file, descriptors := d.createLog(t, "samples.csv"), d.createLog(t, "descriptors.log")
 	names := lab.Map(resources[:], func(r resource) string { return r.name })
 	fmt.Fprintln(file, "time,process,role,"+strings.Join(names, ","))
 	stop := must.Run(t, func(ctx context.Context) error {
@@ -171,6 +190,8 @@ func (d *deployment) startSampling(t *testing.T) func() []sample {
 					values := lab.Map(s.values[:], func(v float64) string { return fmt.Sprintf("%.1f", v) })
 					fmt.Fprintf(file, "%s,%s,%s,%s\n",
 						s.at.Format(time.RFC3339), s.process, s.role, strings.Join(values, ","))
+					fmt.Fprintf(descriptors, "%s %s as %s: %s\n",
+						s.at.Format(time.TimeOnly), s.process, s.role, describeDescriptors(n))
 				}
 			}
 		}
