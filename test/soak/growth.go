@@ -15,8 +15,8 @@ const (
 	// minSamples is the least number of samples from which a trend is derived.
 	minSamples = 36
 	// maxPeerConnections limits the connections between a witness and the two others. Each direction
-	// has one connection for internal calls, and up to four in the pool of the Raft transport. That
-	// pool fills up while a witness is the leader, and stays full afterwards.
+	// has one connection for internal calls, and up to four in the pool of the Raft transport
+	// (maxPooledConns in witness/consensus). A former leader keeps the connections in its pool.
 	maxPeerConnections = 2 * 2 * (1 + 4)
 )
 
