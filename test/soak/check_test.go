@@ -3,7 +3,6 @@ package soak
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
@@ -89,9 +88,6 @@ func TestGrowthIsDetected(t *testing.T) {
 		"becomes the leader":  {never, 250, func(age int) int { return age / 250 * 900 }, 2, 0},
 	} {
 		for i, r := range resources {
-			if r.limit > 0 {
-				continue
-			}
 			var samples []sample
 			for n := range count {
 				s := sample{at: atSecond(10 * n), process: fmt.Sprint(n / c.restartEvery), role: "follower"}
@@ -106,42 +102,6 @@ func TestGrowthIsDetected(t *testing.T) {
 			growing := slices.DeleteFunc(trends, func(t trend) bool { return t.checkFlat() == nil })
 			must.Equal(t, len(growing), c.growing, name, r.name)
 		}
-	}
-}
-
-func TestLeakedConnectionsAreDetected(t *testing.T) {
-	const count = 90
-	normal := map[string]int{"file": 9, "incoming:7400": 5, "outgoing:7400": 2}
-	for name, c := range map[string]struct {
-		added map[string]int // added has the descriptors that are opened after two thirds of the series.
-		want  string
-	}{
-		"full Raft pools and new clients": {
-			map[string]int{"outgoing:7400": 8, "incoming:7400": 5, "incoming:2379": 2, "incoming:8080": 2}, "",
-		},
-		"leaked peer connections":   {map[string]int{"outgoing:7400": 14}, "peer_connections"},
-		"closed peer connections":   {map[string]int{"incoming:7400:closed": 14}, "peer_connections"},
-		"leaked client connections": {map[string]int{"incoming:8080:closed": 11}, "other_descriptors"},
-		"leaked files":              {map[string]int{"file": 11}, "other_descriptors"},
-	} {
-		samples := []sample{{at: atSecond(0), process: "w1"}} // The warm-up begins here.
-		for n := range count {
-			counts := maps.Clone(normal)
-			if n >= count*2/3 {
-				for kind, added := range c.added {
-					counts[kind] += added
-				}
-			}
-			peers, others := splitDescriptors(counts)
-			use := map[string]int{"peer_connections": peers, "other_descriptors": others}
-			s := sample{at: atSecond(10 * n).Add(warmUp), process: "w1", role: "follower"}
-			for i, r := range resources {
-				s.values[i] = float64(use[r.name])
-			}
-			samples = append(samples, s)
-		}
-		growing := slices.DeleteFunc(findTrends(samples), func(t trend) bool { return t.checkFlat() == nil })
-		must.Equal(t, strings.Join(lab.Map(growing, func(t trend) string { return t.name }), ","), c.want, name)
 	}
 }
 

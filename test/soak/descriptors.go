@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/prometheus/procfs"
-
-	"github.com/quorate/quorate/test/lab"
 )
 
 // These are TCP states as /proc/net/tcp shows them. Source: include/net/tcp_states.h in Linux.
@@ -40,19 +38,6 @@ func countDescriptors(process procfs.Proc) (map[string]int, error) {
 		}
 	}
 	return counts, nil
-}
-
-// splitDescriptors adds up the result of countDescriptors. It returns the number of connections to
-// and from other witnesses, and the number of all other file descriptors.
-func splitDescriptors(counts map[string]int) (peers, others int) {
-	for kind, count := range counts {
-		if strings.HasSuffix(strings.TrimSuffix(kind, ":closed"), fmt.Sprint(":", lab.PeerPort)) {
-			peers += count
-		} else {
-			others += count
-		}
-	}
-	return peers, others
 }
 
 // listTCPSockets returns the TCP sockets in the network namespace of a process.

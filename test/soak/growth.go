@@ -14,10 +14,6 @@ const (
 	warmUp = 5 * time.Minute
 	// minSamples is the least number of samples from which a trend is derived.
 	minSamples = 36
-	// maxPeerConnections limits the connections between a witness and the two others. Each direction
-	// has one connection for internal calls, and up to four in the pool of the Raft transport
-	// (maxPooledConns in witness/consensus). A former leader keeps the connections in its pool.
-	maxPeerConnections = 2 * 2 * (1 + 4)
 )
 
 // resource is something that a witness could leak.
@@ -25,19 +21,16 @@ type resource struct {
 	name string
 	// tolerance is the increase between the first and the last third of a series that counts as flat.
 	tolerance float64
-	// limit replaces the tolerance for a resource whose normal use rises and falls in a known range.
-	limit float64
 }
 
 // The tolerance for the disk allows for a few segments of the Raft log, and for the audit log.
 var resources = [...]resource{
-	{name: "heap_goal_mib", tolerance: 8},
-	{name: "go_runtime_mib", tolerance: 12},
-	{name: "resident_mib", tolerance: 12},
-	{name: "goroutines", tolerance: 15},
-	{name: "peer_connections", limit: maxPeerConnections},
-	{name: "other_descriptors", tolerance: 10},
-	{name: "disk_mib", tolerance: 6},
+	{"heap_goal_mib", 8},
+	{"go_runtime_mib", 12},
+	{"resident_mib", 12},
+	{"goroutines", 15},
+	{"file_descriptors", 10},
+	{"disk_mib", 6},
 }
 
 // sample is the resource use of one witness process at one time.
@@ -46,8 +39,6 @@ type sample struct {
 	process string // process differs after each restart.
 	role    string // role is "leader" or "follower".
 	values  [len(resources)]float64
-	// descriptors has the number of file descriptors of each kind. It helps to find a leak.
-	descriptors map[string]int
 }
 
 // trend describes the use of one resource by one process in one Raft role.
@@ -64,15 +55,8 @@ func (t trend) String() string {
 	return fmt.Sprintf("%s of %s over %s: %.1f", t.name, t.series, t.span.Round(time.Second), t.levels)
 }
 
-// checkFlat returns an error if the use exceeds the limit, or if it has grown by more than the
-// tolerance and has not leveled off.
+// checkFlat returns an error if the use has grown by more than the tolerance, and has not leveled off.
 func (t trend) checkFlat() error {
-	if t.limit > 0 {
-		if slices.Max(t.levels[:]) > t.limit {
-			return fmt.Errorf("resource use exceeds %.0f: %s", t.limit, t)
-		}
-		return nil
-	}
 	total, recent := t.levels[2]-t.levels[0], t.levels[2]-t.levels[1]
 	if total > t.tolerance && recent > t.tolerance/4 {
 		return fmt.Errorf("resource use grows: %s", t)

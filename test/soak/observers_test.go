@@ -129,10 +129,8 @@ func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error
 	client := n.Host.APIClient(sampleInterval/4, d.witnesses.Admin.TLS())
 	_, metrics, metricsErr := client.Call(ctx, "GET", n.URL()+"/metrics", "", nil)
 	status, statusErr := n.Status(ctx)
-	descriptors, descriptorsErr := countWitnessDescriptors(n)
-	peerConnections, otherDescriptors := splitDescriptors(descriptors)
 	var disk syscall.Statfs_t
-	failed := errors.Join(metricsErr, statusErr, descriptorsErr, syscall.Statfs(n.Dir, &disk))
+	failed := errors.Join(metricsErr, statusErr, syscall.Statfs(n.Dir, &disk))
 	readMetric := func(name string) (number float64) {
 		_, rest, _ := strings.Cut(metrics, "\n"+name+" ")
 		_, err := fmt.Sscan(rest, &number)
@@ -140,7 +138,7 @@ func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error
 		return number
 	}
 	started := time.Unix(int64(readMetric("process_start_time_seconds")), 0).Format(time.TimeOnly)
-	s := sample{at: time.Now(), process: status.Node + " since " + started, role: "follower", descriptors: descriptors}
+	s := sample{at: time.Now(), process: status.Node + " since " + started, role: "follower"}
 	if status.Leader == status.Node {
 		s.role = "leader"
 	}
@@ -150,23 +148,26 @@ func (d *deployment) takeSample(ctx context.Context, n *lab.Node) (sample, error
 		(readMetric("go_memstats_sys_bytes") - readMetric("go_memstats_heap_released_bytes")) / mebibyte,
 		readMetric("process_resident_memory_bytes") / mebibyte,
 		readMetric("go_goroutines"),
-		float64(peerConnections),
-		float64(otherDescriptors),
+		readMetric("process_open_fds"),
 		float64(disk.Blocks-disk.Bfree) * float64(disk.Bsize) / mebibyte,
 	}
 	return s, failed
 }
 
-// countWitnessDescriptors returns the file descriptors of a witness by kind.
-func countWitnessDescriptors(n *lab.Node) (map[string]int, error) {
+// describeDescriptors lists the file descriptors of a witness by kind, or returns the reason why it cannot.
+func describeDescriptors(n *lab.Node) string {
 	pids, err := n.Host.PIDs()
 	for _, pid := range pids {
 		process, _ := procfs.NewProc(pid) // If the process has exited, Comm returns no name.
 		if name, _ := process.Comm(); name == "witnessd" {
-			return countDescriptors(process)
+			counts, err := countDescriptors(process)
+			if err != nil {
+				return err.Error()
+			}
+			return formatCounts(counts)
 		}
 	}
-	return nil, errors.Join(errors.New("witnessd is not running"), err)
+	return errors.Join(errors.New("witnessd is not running"), err).Error()
 }
 
 // startSampling writes samples.csv and descriptors.log. The returned function ends the sampling and
@@ -190,7 +191,7 @@ func (d *deployment) startSampling(t *testing.T) func() []sample {
 					fmt.Fprintf(file, "%s,%s,%s,%s\n",
 						s.at.Format(time.RFC3339), s.process, s.role, strings.Join(values, ","))
 					fmt.Fprintf(descriptors, "%s %s as %s: %s\n",
-						s.at.Format(time.TimeOnly), s.process, s.role, formatCounts(s.descriptors))
+						s.at.Format(time.TimeOnly), s.process, s.role, describeDescriptors(n))
 				}
 			}
 		}
