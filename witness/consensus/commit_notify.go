@@ -31,9 +31,7 @@ const (
 // covers only entries that this node has applied, up to an entry of that same term. A lost or
 // rejected notification only causes a delay.
 type commitNotifier struct {
-	// The concrete type is embedded, because embedding raft.Transport would silently disable
-	// pre-vote.
-	*raft.NetworkTransport
+	raftTransport
 	node *Node
 
 	mu        sync.Mutex

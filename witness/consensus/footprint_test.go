@@ -349,3 +349,51 @@ func TestFailedTransfersDoNotBlockWrites(t *testing.T) {
 		l.put("/k", "v")
 	})
 }
+
+// countedConn decrements open when it is closed for the first time.
+type countedConn struct {
+	net.Conn
+	open     *atomic.Int32
+	isClosed atomic.Bool
+}
+
+func (c *countedConn) Close() error {
+	if !c.isClosed.Swap(true) {
+		c.open.Add(-1)
+	}
+	return c.Conn.Close()
+}
+
+// A leader opens several Raft connections to each peer. Each idle one occupies buffers on both
+// witnesses.
+func TestFormerLeaderClosesItsRaftConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		outgoing := map[string]*atomic.Int32{"a": {}, "b": {}, "c": {}}
+		l := newSimulatedCluster(t, func(o *Options) {
+			dial, open := o.Dial, outgoing[o.Name]
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, addr)
+				if err != nil {
+					return nil, err
+				}
+				open.Add(1)
+				return &countedConn{Conn: conn, open: open}, nil
+			}
+		}, abc...)
+		l.net.SetDelay(func(string, string) time.Duration { return time.Millisecond })
+		former := l.awaitUpgraded()
+		for _, follower := range l.followers() {
+			fillRaftPool(t, former, follower.name)
+		}
+		must.NoError(t, former.transferLeadershipTo(t.Context(), former.runningRaft(), ""))
+		time.Sleep(10 * time.Second)
+		term := l.leader().Term()
+		time.Sleep(2 * time.Minute)
+		if open := outgoing[former.name].Load(); open != 2 {
+			t.Errorf("the former leader has %d outgoing connections, want one to each peer for internal calls", open)
+		}
+		if now := l.leader().Term(); now != term {
+			t.Errorf("the term changed from %d to %d", term, now)
+		}
+	})
+}

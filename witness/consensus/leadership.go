@@ -125,11 +125,20 @@ func (n *Node) trackLeaderChanges(ctx context.Context, raftNode *raft.Raft) {
 func (n *Node) trackOwnLeadership(ctx context.Context, raftNode *raft.Raft) {
 	end := func() {}
 	defer func() { end() }()
+	var poolExpiry <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
+		case <-poolExpiry:
+			// A follower sends no Raft requests, and each idle connection occupies buffers on both
+			// witnesses.
+			n.commits.CloseStreams()
 		case leads := <-raftNode.LeaderCh():
+			poolExpiry = nil
+			if !leads {
+				poolExpiry = time.After(poolRetention)
+			}
 			// Raft drops signals that were not received in time, so a second "true" means a new
 			// term.
 			end()

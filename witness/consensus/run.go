@@ -161,14 +161,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	cfg.ShutdownOnRemove = false
 	cfg.NoLegacyTelemetry = true
 	cfg.Logger = logger
-	// Pipelining is off, because in v1.8.0 it can permanently stop the replication to a follower.
-	trans := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:          streamLayer{n.transport},
-		MaxPool:         maxPooledConns,
-		MaxRPCsInFlight: 1,
-		Timeout:         n.raftRequestTimeout(),
-		Logger:          logger,
-	})
+	trans := n.newRaftTransport(logger)
 	fail := func(err error) (*raft.Raft, error) {
 		return nil, errors.Join(err, trans.Close())
 	}
@@ -194,7 +187,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	}
 	// n.commits wraps the transport, so that a follower can be told of a commit without waiting for
 	// CommitTimeout.
-	n.commits.NetworkTransport = trans
+	n.commits.raftTransport = trans
 	raftNode, err := raft.NewRaft(cfg, n.fsm, n.cache, n.stores.stable, n.stores.snaps, &n.commits)
 	if err != nil {
 		return fail(fmt.Errorf("cannot start Raft from the data on disk. "+

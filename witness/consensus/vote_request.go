@@ -11,9 +11,6 @@ import (
 // can be too long for a primary with a short lease, so this file repeats requests that can succeed
 // sooner. Raft tolerates repeated requests.
 
-// maxPooledConns is the number of idle connections that the Raft transport keeps for each peer.
-const maxPooledConns = 4
-
 // raftDialError means that a Raft request failed because no new connection could be opened.
 type raftDialError struct{ error }
 
