@@ -265,10 +265,11 @@ func (d *qdevice) sendMembership() {
 		return
 	}
 	c.sendOp(corosync.QnetdOp{
-		Kind:       corosync.QnetdMembership,
-		Ring:       d.ring,
-		Nodes:      d.members,
-		Heuristics: vote.Heuristics(d.w.rng.IntN(3)),
+		Kind:        corosync.QnetdMembership,
+		Ring:        d.ring,
+		Nodes:       d.members,
+		Heuristics:  vote.Heuristics(d.w.rng.IntN(3)),
+		LostContact: d.w.rng.IntN(3) == 0,
 	})
 }
 

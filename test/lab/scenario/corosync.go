@@ -85,7 +85,7 @@ func parseHeuristics(text string) vote.Heuristics {
 //
 //	init [algorithm=lms] [owner=w2] [tie=2|7] [addr=..] [verified=yes] [hold=yes]
 //	config 1,2
-//	members 1.9 1,2 [heuristics=pass]
+//	members 1.9 1,2 [heuristics=pass] [lost-contact=yes]
 //	quorate yes [leaving=2]
 //	heuristics fail
 //	keep-active yes
@@ -128,6 +128,7 @@ func handleQdevice(sc *Scenario, in input) {
 		op.Kind = corosync.QnetdMembership
 		op.Ring = parseRing(in.positionalArg(3))
 		op.Nodes = parseNodeIDs(in.positionalArg(4))
+		op.LostContact = in.stringOption("lost-contact", "") == "yes"
 	case "quorate":
 		op.Kind = corosync.QnetdQuorum
 		op.Quorate = in.positionalArg(3) == "yes"

@@ -3,6 +3,7 @@ package corosync
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/cluster"
@@ -75,6 +76,9 @@ type QnetdOp struct {
 	Heuristics vote.Heuristics `json:"heur,omitempty"`
 	KeepActive bool            `json:"kap,omitempty"`
 	Quorate    bool            `json:"quorate,omitempty"`
+	// LostContact is set for QnetdMembership if the path from the node to the Raft leader was
+	// interrupted shortly before the message.
+	LostContact bool `json:"lost_contact,omitempty"`
 	// VoteSeq identifies the vote that QnetdAnswered confirms.
 	VoteSeq uint32 `json:"seq,omitempty"`
 	// Cause is set for QnetdDown, and says how the witness saw the session end.
@@ -307,6 +311,9 @@ func applyMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *Quoru
 	}
 	// Upstream lms decides before it stores the message.
 	before := quorum.Ballot()
+	if op.LostContact && quorum.isSplitReport(node, op) {
+		node.LostContact = true
+	}
 	session.Members = op.Nodes
 	session.Ring = op.Ring
 	node.recordRing(tx, op.Ring)
@@ -319,4 +326,13 @@ func applyMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, node *Quoru
 		return QnetdReply{Vote: vote.AskLater}
 	}
 	return voteAndReply(tx, c, node)
+}
+
+// isSplitReport reports whether op is the node's first report of a membership that splits the
+// partition with the vote. A node repeats its report after each reconnection, and that must not
+// change the winner.
+func (q *Quorum) isSplitReport(node *QuorumNode, op *QnetdOp) bool {
+	isNewRing := node.LastRing == nil || node.LastRing.Ring != op.Ring
+	isMissing := func(id uint32) bool { return !slices.Contains(op.Nodes, id) }
+	return isNewRing && slices.Contains(q.Partition, node.ID) && slices.ContainsFunc(q.Partition, isMissing)
 }

@@ -158,10 +158,11 @@ func (sim *simulation) formRings() {
 func (sim *simulation) sendMembership(client *modelClient) {
 	if client.conn != nil && client.conn.initialized {
 		sim.enqueueOp(client.conn, corosync.QnetdOp{
-			Kind:       corosync.QnetdMembership,
-			Ring:       client.ring,
-			Nodes:      client.members,
-			Heuristics: vote.Heuristics(sim.rng.IntN(3)),
+			Kind:        corosync.QnetdMembership,
+			Ring:        client.ring,
+			Nodes:       client.members,
+			Heuristics:  vote.Heuristics(sim.rng.IntN(3)),
+			LostContact: sim.rng.IntN(3) == 0,
 		})
 	}
 }

@@ -60,6 +60,9 @@ type QuorumNode struct {
 	Left bool `json:"left,omitempty"`
 	// Quorate is the quorum state that the node last reported.
 	Quorate bool `json:"quorate,omitempty"`
+	// LostContact is set if the node had just lost contact with the witnesses when the partition
+	// with the vote split. It is an input of the algorithm until the node's next ACK.
+	LostContact bool `json:"lost_contact,omitempty"`
 	// LostVoteEpoch is the cluster epoch in which the node lost the vote to another partition. It
 	// is 0 if the node has not lost the vote, or has been confirmed off since.
 	LostVoteEpoch uint64 `json:"lost,omitempty"`
@@ -306,6 +309,7 @@ func (q *Quorum) Ballot() *vote.Ballot {
 			Heuristics:  s.Heuristics,
 			KeepActive:  s.KeepActive,
 			LastVote:    n.LastVote,
+			LostContact: n.LostContact,
 		})
 	}
 	return b

@@ -201,6 +201,7 @@ func advanceRound(tx cluster.Tx, c *cluster.Cluster) {
 			node.MayCountACK = true
 			node.SessionEnd = nil
 			node.LastVote = vote.ACK
+			node.LostContact = false
 		}
 	}
 	moveVote(tx, c, quorum.Selected)

@@ -17,6 +17,8 @@ import (
 type leaderContact struct {
 	limit time.Duration
 	at    atomic.Pointer[time.Time]
+	// resumedAt is when the last interruption of the contact ended.
+	resumedAt atomic.Pointer[time.Time]
 }
 
 // age returns the time since the last confirmed contact, or false if there has been none.
@@ -81,7 +83,7 @@ func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 	if _, err := s.Node.Call(ctx, leader, AliveMethod, raw); err != nil {
 		return false
 	}
-	s.contact.at.Store(&sent)
+	s.contact.confirm(sent)
 	return true
 }
 

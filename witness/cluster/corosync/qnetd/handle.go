@@ -353,6 +353,7 @@ func (c *session) onNodeList(msg wire.NodeList) *connEnd {
 		op.Initial = msg.List == wire.ListInitialConfig
 	case wire.ListMembership:
 		op.Kind = corosync.QnetdMembership
+		op.LostContact = c.lostContactRecently()
 	default:
 		op.Kind = corosync.QnetdQuorum
 		op.Nodes = nil // No algorithm uses the nodes of a quorum list.

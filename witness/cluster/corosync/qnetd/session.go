@@ -82,6 +82,7 @@ type session struct {
 	sentVoteSeq uint32    // sentVoteSeq is the number of the last VOTE_INFO that was sent.
 	sentVote    vote.Vote // sentVote is the vote in that message.
 	heardAt     time.Time // heardAt is the time of the client's last message.
+	resumedAt   time.Time // resumedAt is when the connection began, or when its last long silence ended.
 	// lastCluster is the state that syncWithState last saw. States are immutable, so an equal
 	// pointer means that nothing has changed.
 	lastCluster     *cluster.Cluster
@@ -102,12 +103,13 @@ type connEnd struct{ cause, reason string }
 
 func newSession(s *Server, conn net.Conn, number uint64) *session {
 	ses := &session{
-		server:  s,
-		connID:  number,
-		raw:     conn,
-		addr:    conn.RemoteAddr().String(),
-		out:     make(chan outgoing, maxOutgoing),
-		heardAt: time.Now(),
+		server:    s,
+		connID:    number,
+		raw:       conn,
+		addr:      conn.RemoteAddr().String(),
+		out:       make(chan outgoing, maxOutgoing),
+		heardAt:   time.Now(),
+		resumedAt: time.Now(),
 	}
 	if ap, err := netip.ParseAddrPort(ses.addr); err == nil {
 		// Use the form in which hosts are configured. A dual-stack listener shows IPv4 as
@@ -243,9 +245,7 @@ func classifyReadError(err error) (cause, why string) {
 // quorate for up to 4 s.
 func (c *session) extendReadDeadline() {
 	now := time.Now()
-	c.mu.Lock()
-	c.heardAt = now
-	c.mu.Unlock()
+	c.recordMessage(now)
 	if hb := c.heartbeatMS.Load(); hb != 0 {
 		_ = c.raw.SetReadDeadline(now.Add(corosync.PeerTimeout(hb)))
 	}

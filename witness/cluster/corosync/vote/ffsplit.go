@@ -119,7 +119,7 @@ func (b *Ballot) partitionScore(i int) (score, active int) {
 // which is -1 if there is none. It also returns the deciding rule and an explanation.
 //
 // A majority always wins, and a minority always loses. Exact halves are compared by score,
-// connected nodes, keep_active_partition and the tie breaker, in this order.
+// connected nodes, keep_active_partition, lost contact and the tie breaker, in this order.
 func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	client := &b.Clients[i]
 	size, half := len(client.Members), len(client.ConfigNodes)/2
@@ -154,8 +154,17 @@ func (b *Ballot) isBetterPartition(i, best int) (bool, string, string) {
 	if best >= 0 && allKeepActive {
 		wasSelected := slices.Contains(b.Selected, client.ID)
 		bestWasSelected := slices.Contains(b.Selected, b.Clients[best].ID)
-		if wasSelected != bestWasSelected {
-			return wasSelected, "vote.keep-active", fmt.Sprintf(
+		keepsVote, bestKeepsVote := wasSelected && !bestWasSelected, bestWasSelected && !wasSelected
+		lost, bestLost := b.lostContactIn(client.Ring), b.lostContactIn(b.Clients[best].Ring)
+		// Lost contact never takes the vote from the half that already has it. If the two rules
+		// agree, lost contact is the better explanation.
+		switch {
+		case len(lost) < len(bestLost) && !bestKeepsVote:
+			return true, ruleContact, explainLostContact(bestLost)
+		case len(lost) > len(bestLost) && !keepsVote:
+			return false, ruleContact, explainLostContact(lost)
+		case keepsVote || bestKeepsVote:
+			return keepsVote, "vote.keep-active", fmt.Sprintf(
 				"%s is tied with the other half of the cluster. The vote stays with the half that already has it "+
 					"(node IDs: %s)",
 				part, formatNodeIDs(b.Selected),

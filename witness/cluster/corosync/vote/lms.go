@@ -143,7 +143,7 @@ func highestBy(parts []partition, value func(partition) int) []partition {
 
 // chooseWinningRing returns the ring that gets the vote, and the total number of rings. The ring is
 // zero if no partition is eligible. Partitions are compared by score, then by the number of
-// connected nodes, and then by the tie breaker. The reasons are added to r.
+// connected nodes, by lost contact, and then by the tie breaker. The reasons are added to r.
 func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 	parts := b.groupByRing()
 	switch len(parts) {
@@ -178,12 +178,21 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 			"The score is based on connected nodes and qdevice heuristics", best[0].ring)
 		return best[0].ring, count
 	}
+	bestScored := best
 	// As upstream does, this compares all partitions, and not only those with the best score.
 	best = highestBy(parts, func(p partition) int { return p.connected })
 	if len(best) == 1 {
 		result.addStep("vote.active", true, "the partition with ring ID %s wins, because it has the most connected "+
 			"nodes", best[0].ring)
 		return best[0].ring, count
+	}
+	// Lost contact must not help a partition with a worse score.
+	tied := slices.DeleteFunc(best, func(p partition) bool { return !slices.Contains(bestScored, p) })
+	if inContact := b.withFewestLostContacts(tied, result); len(inContact) < len(tied) {
+		parts = inContact
+	}
+	if len(parts) == 1 {
+		return parts[0].ring, count
 	}
 	var ids []uint32
 	for _, c := range b.Clients {
@@ -201,6 +210,18 @@ func (b *Ballot) chooseWinningRing(result *Result) (Ring, int) {
 		"wins (ring ID %s)",
 		preferred, ring)
 	return ring, count
+}
+
+// withFewestLostContacts returns the partitions in which the fewest nodes lost contact with the
+// quorum device. It adds a reason to result for each other partition.
+func (b *Ballot) withFewestLostContacts(parts []partition, result *Result) []partition {
+	fewest := highestBy(parts, func(p partition) int { return -len(b.lostContactIn(p.ring)) })
+	for _, p := range parts {
+		if !slices.Contains(fewest, p) {
+			result.addStep(ruleContact, false, "%s", explainLostContact(b.lostContactIn(p.ring)))
+		}
+	}
+	return fewest
 }
 
 // StrictLMS returns the vote that upstream corosync-qnetd gives to client i when it reports ring.
@@ -298,16 +319,24 @@ func (b *Ballot) decideTwoNodeLMS(result *Result) {
 func (h Heuristics) preferenceRank() int { return [...]int{1, 2, 0}[min(h, 2)] }
 
 // breakTwoNodeSplit returns the vote for c when c and other do not see each other. The better
-// heuristics result wins, and the tie breaker decides between equal results.
+// heuristics result wins. If the results are equal and only one node lost contact with the quorum
+// device, that node loses. Otherwise the tie breaker decides.
 func (b *Ballot) breakTwoNodeSplit(r *Result, c, other *Client) Vote {
 	ok := c.Heuristics.preferenceRank() > other.Heuristics.preferenceRank()
-	if c.Heuristics.preferenceRank() == other.Heuristics.preferenceRank() {
+	isTied := c.Heuristics.preferenceRank() == other.Heuristics.preferenceRank()
+	switch {
+	case isTied && c.LostContact != other.LostContact:
+		ok = other.LostContact
+		if c.LostContact {
+			r.addStep(ruleContact, false, "%s", explainLostContact([]uint32{c.ID}))
+		}
+	case isTied:
 		preferred := b.TieBreaker.preferredNode([]uint32{c.ID, other.ID})
 		ok = preferred == c.ID
 		r.addStep("vote.tie-breaker", ok, "the two nodes cannot reach each other, and their qdevice heuristics "+
 			"favor neither. The tie breaker gives the vote to node %d",
 			preferred)
-	} else {
+	default:
 		r.addStep("vote.score", ok,
 			"the two nodes cannot reach each other, so the node with the better heuristics gets the vote. "+
 				"The heuristics result is `%[2]s` on node %[1]d and `%[4]s` on node %[3]d", c.ID,

@@ -153,6 +153,9 @@ type Client struct {
 	// LastVote is the last ACK or NACK that was not transient, or None for a newcomer. Only lms and
 	// 2nodelms use it.
 	LastVote Vote
+	// LostContact is set if the node lost contact with the quorum device when the cluster split.
+	// Upstream corosync-qnetd has no such input.
+	LostContact bool
 }
 
 // Ballot is the input of an algorithm.
@@ -239,6 +242,32 @@ func (a Algorithm) CheckMembers(id uint32, list []uint32) uint16 {
 		return CodeInvalidMembershipList
 	}
 	return 0
+}
+
+// ruleContact decides a tie before the tie breaker does: the partition that stayed in contact with
+// the quorum device wins. The winner fences the losers, and a site that was just cut off may be cut
+// off again.
+const ruleContact = "vote.contact"
+
+// lostContactIn returns the IDs of the clients in the given ring that lost contact with the quorum
+// device.
+func (b *Ballot) lostContactIn(ring Ring) (ids []uint32) {
+	for i := range b.Clients {
+		if c := &b.Clients[i]; c.Ring == ring && c.LostContact {
+			ids = append(ids, c.ID)
+		}
+	}
+	return sortedUnique(ids)
+}
+
+// explainLostContact returns the reason why the partition of the given nodes loses a tie.
+func explainLostContact(ids []uint32) string {
+	subject := "node "
+	if len(ids) > 1 {
+		subject = "nodes "
+	}
+	return subject + formatNodeIDs(ids) + " lost contact with the witnesses when the cluster split. " +
+		"A tie goes to the partition in which fewer nodes lost contact"
 }
 
 // clientIndex returns the index in b.Clients of the node with the given ID, or -1.
