@@ -48,9 +48,11 @@ func TestShortSiteCut(t *testing.T) {
 		"proxy":                {length: 5500 * time.Millisecond, withProxy: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cluster, w := startWithWitnesses(t, clusterOptions{
-				Settings: Settings{Nodes: 2, Adopted: true, Algorithm: c.algorithm}, withProxy: c.withProxy,
-			})
+			settings := Settings{Nodes: 2, Adopted: true, Algorithm: c.algorithm}
+			if c.withProxy {
+				settings.QdeviceAddresses = []string{"127.0.0.1"}
+			}
+			cluster, w := startWithWitnesses(t, clusterOptions{Settings: settings, withProxy: c.withProxy})
 			local, remote := w.Hosts()[:c.localWitnesses], w.Hosts()[c.localWitnesses:]
 			if winner := cluster.cutBriefly(t, c.length, local, remote); winner != cluster.Nodes[1] {
 				t.Errorf("%s won the vote, although it was cut off from the witnesses", winner.Name)
