@@ -273,6 +273,58 @@ func TestAdditionalSectionIsDroppedFirst(t *testing.T) {
 	}
 }
 
+// unknownKeyTSIG returns a TSIG record for a key that no server has, without the given number of
+// bytes at the end of its data.
+func unknownKeyTSIG(missing int) []byte {
+	data := append([]byte("\x0bhmac-sha256\x00"), make([]byte, 16)...)
+	data = data[:max(len(data)-missing, 0)]
+	header := []byte{3, 'k', 'e', 'y', 0, 0, byte(dns.TypeTSIG), 0, dns.ClassANY, 0, 0, 0, 0, 0, byte(len(data))}
+	return append(header, data...)
+}
+
+// An invalid signature must not bypass the checks of the packet. In particular, two servers that
+// answered responses could send each other refusals forever.
+func TestPacketsWithInvalidSignatures(t *testing.T) {
+	const dropped = -1
+	mail := packQuestion("mail.example.test.", dns.TypeA, dns.ClassINET)
+	source := benchSource(t)
+	server := newServer(t, Config{Source: source, ID: "w1"})
+	server.publishView(source.View())
+	for name, c := range map[string]struct {
+		query rawQuery
+		rcode int
+	}{
+		"unknown key":      {rawQuery{qd: 1, question: mail, rest: unknownKeyTSIG(0)}, dns.RcodeNotAuth},
+		"response":         {rawQuery{bits: bitQR, qd: 1, question: mail, rest: unknownKeyTSIG(0)}, dropped},
+		"empty record":     {rawQuery{qd: 1, question: mail, rest: unknownKeyTSIG(100)}, dns.RcodeFormatError},
+		"truncated record": {rawQuery{qd: 1, question: mail, rest: unknownKeyTSIG(2)}, dns.RcodeFormatError},
+		"no question":      {rawQuery{rest: unknownKeyTSIG(0)}, dns.RcodeFormatError},
+		"two questions": {
+			rawQuery{qd: 2, question: bytes.Repeat(mail, 2), rest: unknownKeyTSIG(0)}, dns.RcodeFormatError,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.query.ar = 1
+			reply, _ := server.answerSlow(c.query.toBytes(), transportUDP, netip.Addr{}, batchTime{})
+			checkReply(t, c.query.toBytes(), reply, transportUDP)
+			if reply != nil && int(reply[3]&0x0F) != c.rcode {
+				t.Errorf("the response code is %d, want %d", reply[3]&0x0F, c.rcode)
+			}
+		})
+	}
+}
+
+func TestResponseStartsNoTransfer(t *testing.T) {
+	axfr := rawQuery{qd: 1, question: packQuestion("example.test.", dns.TypeAXFR, dns.ClassINET)}
+	if parseTransferQuery(axfr.toBytes()) == nil {
+		t.Error("a transfer request was not recognized")
+	}
+	axfr.bits = bitQR
+	if parseTransferQuery(axfr.toBytes()) != nil {
+		t.Error("a response was taken for a transfer request")
+	}
+}
+
 // FuzzPacket sends arbitrary packets through the slow path, without sockets.
 func FuzzPacket(f *testing.F) {
 	mail := packQuestion("mail.example.test.", dns.TypeA, dns.ClassINET)
@@ -287,6 +339,7 @@ func FuzzPacket(f *testing.F) {
 		{bits: bitQR, qd: 1, question: mail},
 		{bits: 5 << shiftOpc, qd: 1, question: mail},
 		{qd: 1, question: []byte{0xC0, 0x0C, 0, 1, 0, 1}},
+		{qd: 1, ar: 1, question: mail, rest: unknownKeyTSIG(0)},
 	} {
 		f.Add(w.toBytes())
 	}

@@ -67,8 +67,8 @@ type tsigSession struct {
 }
 
 // verifyTSIG verifies the TSIG signature of a message against the keyring. It returns nil if the
-// message is unsigned or malformed. Otherwise the caller must check errCode, which reports an
-// unknown key, a wrong time or a wrong signature.
+// message is unsigned, cannot be parsed, or is a response. Otherwise the caller must check errCode,
+// which reports an incomplete TSIG record, an unknown key, a wrong time or a wrong signature.
 func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
 	// Bytes 10 and 11 of the header count the additional records, and a TSIG signature is one of
 	// those.
@@ -80,10 +80,16 @@ func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
 		return nil // The message will be answered with FORMERR.
 	}
 	t := m.IsTsig()
-	if t == nil {
+	// A response must be dropped. Two servers that refused responses would answer each other forever.
+	if t == nil || m.Response {
 		return nil
 	}
 	sig := &tsigSession{query: t, mac: t.MAC, first: true}
+	// miekg/dns v1.1.73 accepts a record that ends after any field, and leaves the other fields empty.
+	if isComplete := int(t.Hdr.Rdlength) == dns.Len(t)-dns.Len(&t.Hdr); !isComplete {
+		sig.errCode = dns.RcodeFormatError
+		return sig
+	}
 	key, known := ring[fqdn(t.Hdr.Name)]
 	if !known || fqdn(t.Algorithm) != key.Algorithm {
 		sig.errCode = dns.RcodeBadKey
@@ -135,12 +141,12 @@ func (sig *tsigSession) packSigned(reply *dns.Msg) ([]byte, error) {
 	return out, err
 }
 
-// buildRefusal returns the NOTAUTH reply to a message with an invalid signature (RFC 8945 section
-// 5.2).
+// buildRefusal returns the reply to a message with an invalid signature. That is NOTAUTH, or FORMERR
+// if the message or its TSIG record is malformed (RFC 8945 section 5.2).
 func (sig *tsigSession) buildRefusal(msg []byte) ([]byte, queryResult) {
 	var m dns.Msg
-	if m.Unpack(msg) != nil {
-		return headerOnly(msg, dns.RcodeFormatError, 0)
+	if m.Unpack(msg) != nil || len(m.Question) != 1 || sig.errCode == dns.RcodeFormatError {
+		return headerOnly(msg, dns.RcodeFormatError, uint16(m.Opcode)<<shiftOpc)
 	}
 	reply := new(dns.Msg)
 	reply.Id = m.Id
@@ -148,13 +154,10 @@ func (sig *tsigSession) buildRefusal(msg []byte) ([]byte, queryResult) {
 	reply.Opcode = m.Opcode
 	reply.Rcode = dns.RcodeNotAuth
 	reply.Question = m.Question
-	res := queryResult{qtype: "none", rcode: dns.RcodeNotAuth}
-	if len(m.Question) == 1 {
-		res.qtype = queryType(m.Question[0].Qtype)
-	}
+	res := queryResult{qtype: queryType(m.Question[0].Qtype), rcode: dns.RcodeNotAuth}
 	out, err := sig.packSigned(reply)
 	if err != nil {
-		return headerOnly(msg, dns.RcodeServerFailure, 0)
+		return headerOnly(msg, dns.RcodeServerFailure, uint16(m.Opcode)<<shiftOpc)
 	}
 	return out, res
 }

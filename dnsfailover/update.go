@@ -71,8 +71,8 @@ func (s *Server) answerUpdate(msg []byte, client netip.Addr, via transport) []by
 	sig := s.updateKeys.verifyTSIG(msg)
 	if sig != nil && sig.errCode != 0 {
 		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
-		count(dns.RcodeNotAuth)
-		out, _ := sig.buildRefusal(msg)
+		out, res := sig.buildRefusal(msg)
+		count(res.rcode)
 		return out
 	}
 	reply := new(dns.Msg)
