@@ -4,7 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"net/netip"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
@@ -302,15 +305,53 @@ func TestPacketsWithInvalidSignatures(t *testing.T) {
 		"two questions": {
 			rawQuery{qd: 2, question: bytes.Repeat(mail, 2), rest: unknownKeyTSIG(0)}, dns.RcodeFormatError,
 		},
+		"missing record": {rawQuery{qd: 1, ar: 2, question: mail, rest: unknownKeyTSIG(0)}, dns.RcodeFormatError},
+		"not the last record": {
+			rawQuery{qd: 1, ar: 2, question: mail, rest: append(unknownKeyTSIG(0), optRecord(1232, 0, 0, nil)...)},
+			dns.RcodeFormatError,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.query.ar = 1
+			c.query.ar = max(c.query.ar, 1)
 			reply, _ := server.answerSlow(c.query.toBytes(), transportUDP, netip.Addr{}, batchTime{})
 			checkReply(t, c.query.toBytes(), reply, transportUDP)
 			if reply != nil && int(reply[3]&0x0F) != c.rcode {
 				t.Errorf("the response code is %d, want %d", reply[3]&0x0F, c.rcode)
 			}
 		})
+	}
+}
+
+func TestLongRefusalIsTruncated(t *testing.T) {
+	server := newServer(t, Config{Source: benchSource(t)})
+	name := strings.Repeat(strings.Repeat("a", 60)+".", 4)
+	query := new(dns.Msg).SetQuestion(name, dns.TypeA).SetTsig(name, dns.HmacSHA256, 300, 1)
+	reply, _ := server.answerSlow(mustPack(t, query), transportUDP, netip.Addr{}, batchTime{})
+	if m := mustUnpack(t, reply); len(reply) > dns.MinMsgSize || !m.Truncated || m.Rcode != dns.RcodeNotAuth {
+		t.Errorf("got a reply of %d bytes, want a truncated NOTAUTH: %v", len(reply), m)
+	}
+	reply, _ = server.answerSlow(mustPack(t, query), transportTCP, netip.Addr{}, batchTime{})
+	if m := mustUnpack(t, reply); m.IsTsig() == nil {
+		t.Errorf("the reply over TCP does not name the TSIG error: %v", m)
+	}
+}
+
+func TestRefusedUpdatesAreRateLimited(t *testing.T) {
+	server, _ := fastServer(t, 10)
+	update := mustPack(t, new(dns.Msg).SetUpdate("example.test."))
+	var refused atomic.Int32
+	synctest.Test(t, func(*testing.T) {
+		for range 30 {
+			server.answerUpdateAsync(update, netip.AddrPortFrom(testClient, 1), func(reply []byte) {
+				if len(reply) > headerSize {
+					refused.Add(1)
+				}
+			})
+			synctest.Wait()
+		}
+	})
+	if got := refused.Load(); got != 10 {
+		t.Errorf("%d of 30 unsigned updates got a full reply, want 10", got)
 	}
 }
 

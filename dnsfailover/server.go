@@ -339,7 +339,7 @@ func (s *Server) answerSlow(query []byte, via transport, client netip.Addr, now 
 	var res queryResult
 	if sig != nil && sig.errCode != 0 {
 		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
-		reply, res = sig.buildRefusal(query)
+		reply, res = sig.buildRefusal(query, via)
 	} else {
 		r.reservedBytes = sig.maxSize()
 		r.mayTransfer = !isUpdateKey && s.cfg.Transfer.allowsClient(client, sig)
@@ -368,7 +368,7 @@ func (s *Server) answerTCP(query []byte, client netip.AddrPort, via transport, w
 		}
 	}()
 	if s.cfg.Updates.Write != nil && isUpdate(query) {
-		reply := s.answerUpdate(query, client.Addr(), via)
+		reply, _ := s.answerUpdate(query, client.Addr(), via)
 		return reply != nil && write(reply) == nil
 	}
 	if req := parseTransferQuery(query); req != nil {

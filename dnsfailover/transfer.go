@@ -107,7 +107,7 @@ func (s *Server) serveTransfer(
 	sig := s.transferKeys.verifyTSIG(msg)
 	if sig != nil && sig.errCode != 0 {
 		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
-		out, res := sig.buildRefusal(msg)
+		out, res := sig.buildRefusal(msg, via)
 		s.metrics.countResult(res, via)
 		return write(out)
 	}

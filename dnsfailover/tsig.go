@@ -68,7 +68,7 @@ type tsigSession struct {
 
 // verifyTSIG verifies the TSIG signature of a message against the keyring. It returns nil if the
 // message is unsigned, cannot be parsed, or is a response. Otherwise the caller must check errCode,
-// which reports an incomplete TSIG record, an unknown key, a wrong time or a wrong signature.
+// which reports a malformed TSIG record, an unknown key, a wrong time or a wrong signature.
 func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
 	// Bytes 10 and 11 of the header count the additional records, and a TSIG signature is one of
 	// those.
@@ -79,17 +79,16 @@ func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
 	if m.Unpack(msg) != nil {
 		return nil // The message will be answered with FORMERR.
 	}
-	t := m.IsTsig()
+	i := slices.IndexFunc(m.Extra, func(rr dns.RR) bool { return rr.Header().Rrtype == dns.TypeTSIG })
 	// A response must be dropped. Two servers that refused responses would answer each other forever.
-	if t == nil || m.Response {
+	if i < 0 || m.Response {
 		return nil
 	}
-	sig := &tsigSession{query: t, mac: t.MAC, first: true}
-	// miekg/dns v1.1.73 accepts a record that ends after any field, and leaves the other fields empty.
-	if isComplete := int(t.Hdr.Rdlength) == dns.Len(t)-dns.Len(&t.Hdr); !isComplete {
-		sig.errCode = dns.RcodeFormatError
-		return sig
+	if isLast := i == len(m.Extra)-1; !isLast || !isCompleteTSIG(m.IsTsig()) {
+		return &tsigSession{errCode: dns.RcodeFormatError}
 	}
+	t := m.IsTsig()
+	sig := &tsigSession{query: t, mac: t.MAC, first: true}
 	key, known := ring[fqdn(t.Hdr.Name)]
 	if !known || fqdn(t.Algorithm) != key.Algorithm {
 		sig.errCode = dns.RcodeBadKey
@@ -103,6 +102,13 @@ func (ring keyring) verifyTSIG(msg []byte) *tsigSession {
 		sig.errCode = dns.RcodeBadSig
 	}
 	return sig
+}
+
+// isCompleteTSIG reports whether a parsed TSIG record had all its fields. miekg/dns v1.1.73 accepts
+// a record that ends after any field, and leaves the other fields empty.
+func isCompleteTSIG(t *dns.TSIG) bool {
+	hasOtherData := len(t.OtherData) == 2*int(t.OtherLen) // OtherData is in hexadecimal.
+	return hasOtherData && int(t.Hdr.Rdlength) == dns.Len(t)-dns.Len(&t.Hdr)
 }
 
 // maxSize returns the maximum size in bytes of a reply's TSIG record (RFC 8945 section 4.2), or 0
@@ -143,9 +149,9 @@ func (sig *tsigSession) packSigned(reply *dns.Msg) ([]byte, error) {
 
 // buildRefusal returns the reply to a message with an invalid signature. That is NOTAUTH, or FORMERR
 // if the message or its TSIG record is malformed (RFC 8945 section 5.2).
-func (sig *tsigSession) buildRefusal(msg []byte) ([]byte, queryResult) {
+func (sig *tsigSession) buildRefusal(msg []byte, via transport) ([]byte, queryResult) {
 	var m dns.Msg
-	if m.Unpack(msg) != nil || len(m.Question) != 1 || sig.errCode == dns.RcodeFormatError {
+	if m.Unpack(msg) != nil || !isCompleteQuery(msg) || sig.errCode == dns.RcodeFormatError {
 		return headerOnly(msg, dns.RcodeFormatError, uint16(m.Opcode)<<shiftOpc)
 	}
 	reply := new(dns.Msg)
@@ -158,6 +164,9 @@ func (sig *tsigSession) buildRefusal(msg []byte) ([]byte, queryResult) {
 	out, err := sig.packSigned(reply)
 	if err != nil {
 		return headerOnly(msg, dns.RcodeServerFailure, uint16(m.Opcode)<<shiftOpc)
+	}
+	if via == transportUDP && len(out) > dns.MinMsgSize { // The reply repeats three names of the query.
+		return headerOnly(msg, dns.RcodeNotAuth, uint16(m.Opcode)<<shiftOpc|bitTC)
 	}
 	return out, res
 }

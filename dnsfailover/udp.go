@@ -97,7 +97,11 @@ func (s *Server) answerUpdateAsync(msg []byte, client netip.AddrPort, send func(
 			}
 			<-s.updateSlots
 		}()
-		if reply := s.answerUpdate(msg, client.Addr(), transportUDP); reply != nil {
+		reply, res := s.answerUpdate(msg, client.Addr(), transportUDP)
+		if reply != nil {
+			reply = s.limitSlow(reply, msg, res, client.Addr(), s.readClock())
+		}
+		if reply != nil {
 			send(reply)
 		}
 	})

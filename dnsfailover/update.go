@@ -60,20 +60,22 @@ func isUpdate(msg []byte) bool {
 // answerUpdate authenticates and applies a dynamic update. It returns the encoded reply, or nil if
 // that cannot be encoded. Only updates with a valid TSIG signature are applied, subject to the
 // key's rate limit. The call blocks until the Raft log has the change.
-func (s *Server) answerUpdate(msg []byte, client netip.Addr, via transport) []byte {
-	count := func(rcode int) { s.metrics.countResult(queryResult{qtype: "update", rcode: rcode}, via) }
+func (s *Server) answerUpdate(msg []byte, client netip.Addr, via transport) ([]byte, queryResult) {
+	count := func(rcode int) queryResult {
+		res := queryResult{qtype: "update", rcode: rcode}
+		s.metrics.countResult(res, via)
+		return res
+	}
 	req := new(dns.Msg)
 	if req.Unpack(msg) != nil || len(req.Question) != 1 || req.Question[0].Qtype != dns.TypeSOA {
-		count(dns.RcodeFormatError)
 		out, _ := headerOnly(msg, dns.RcodeFormatError, dns.OpcodeUpdate<<shiftOpc)
-		return out
+		return out, count(dns.RcodeFormatError)
 	}
 	sig := s.updateKeys.verifyTSIG(msg)
 	if sig != nil && sig.errCode != 0 {
 		s.cfg.OnDenied("", "invalid TSIG signature", client.String())
-		out, res := sig.buildRefusal(msg)
-		count(res.rcode)
-		return out
+		out, res := sig.buildRefusal(msg, via)
+		return out, count(res.rcode)
 	}
 	reply := new(dns.Msg)
 	reply.Id = req.Id
@@ -83,12 +85,12 @@ func (s *Server) answerUpdate(msg []byte, client netip.Addr, via transport) []by
 	if sig == nil {
 		s.cfg.OnDenied("", "update refused", client.String())
 		reply.Rcode = dns.RcodeRefused
-		count(reply.Rcode)
+		res := count(reply.Rcode)
 		out, err := reply.Pack()
 		if err != nil {
-			return nil
+			return nil, res
 		}
-		return out
+		return out, res
 	}
 	var reason error
 	reply.Rcode = dns.RcodeServerFailure // A rate-limited client gets SERVFAIL, which makes it retry.
@@ -105,12 +107,13 @@ func (s *Server) answerUpdate(msg []byte, client netip.Addr, via transport) []by
 		s.cfg.Log.Warn("dynamic DNS update was not applied", "zone", req.Question[0].Name, "key", sig.key.Name,
 			"client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", reason)
 	}
-	count(reply.Rcode)
+	res := count(reply.Rcode)
+	res.verified = true // A valid signature exempts the client from the response rate limit.
 	out, err := sig.packSigned(reply)
 	if err != nil {
-		return nil
+		return nil, res
 	}
-	return out
+	return out, res
 }
 
 // commitUpdate checks the update's prerequisites against the current view, and writes the change.
