@@ -89,7 +89,10 @@ func parseTransferQuery(msg []byte) *dns.Msg {
 		return nil
 	}
 	m := new(dns.Msg)
-	if m.Unpack(msg) != nil || m.Response || len(m.Question) != 1 || m.Question[0].Qclass != dns.ClassINET {
+	if m.Unpack(msg) != nil || m.Response {
+		return nil
+	}
+	if len(m.Question) != 1 || m.Question[0].Qclass != dns.ClassINET {
 		return nil
 	}
 	return m
