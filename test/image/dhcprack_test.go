@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/adminapi"
@@ -76,13 +77,22 @@ func (r *dhcpRack) runCtl(line string) string {
 	return text
 }
 
+var continuationPattern = regexp.MustCompile(`\n *` + regexp.QuoteMeta(usererror.DetailMark))
+
+// outputMatches reports whether the output of witnessctl matches the regular expression want. It
+// first joins the lines of each message, because their line breaks move whenever the wording changes.
+func outputMatches(output, want string) bool {
+	joined := continuationPattern.ReplaceAllString(usererror.Unwrap(output), " ")
+	return regexp.MustCompile(want).MatchString(joined)
+}
+
 // expectCtlOutput runs a witnessctl command once, and requires its output to match the regular
 // expression want. It returns the output.
 func (r *dhcpRack) expectCtlOutput(line, want string) string {
 	r.t.Helper()
 	text := r.runCtl(line)
 	r.addToTranscript("$ witnessctl " + line + "\n" + text)
-	if !regexp.MustCompile(want).MatchString(text) {
+	if !outputMatches(text, want) {
 		r.t.Errorf("that lacks %q", want)
 	}
 	return text
@@ -93,7 +103,7 @@ func (r *dhcpRack) expectCtlOutput(line, want string) string {
 func (r *dhcpRack) pollCtlOutput(line, want string) (text string) {
 	r.t.Helper()
 	must.NoError(r.t, lab.PollEvery(r.t.Context(), bootTimeout, vmPollInterval, want, func(context.Context) error {
-		if text = r.runCtl(line); !regexp.MustCompile(want).MatchString(text) {
+		if text = r.runCtl(line); !outputMatches(text, want) {
 			return errors.New(text)
 		}
 		return nil

@@ -51,7 +51,7 @@ func (r *dhcpRack) checkInvalidSettings() {
 		machineMAC(1), machineMAC(4),
 	))
 	r.pollCtlOutput("doctor", fmt.Sprintf(
-		`machine with MAC %s tried to use the address 10.0.2.11\.(\n  -)? That address belongs to w1 \(MAC %s\)`,
+		`machine with MAC %s tried to use the address 10.0.2.11\. That address belongs to w1 \(MAC %s\)`,
 		machineMAC(4), machineMAC(1)))
 	for _, c := range [][3]string{
 		{"address", "10.0.2.12/24", machineMAC(2).String() + " has the address"},

@@ -149,7 +149,7 @@ func (r *dhcpRack) checkDuplicateAddress() {
 	must.NoError(r.t, err)
 	const warning = "two machines have the address 10.0.2.13: w3"
 	r.waitForScreen(3, warning)
-	r.pollCtlOutput("doctor", `two machines have the address 10.0.2.13:(\n  -)? w3`)
+	r.pollCtlOutput("doctor", warning)
 	r.pollCtlOutput("status", warning)
 }
 
@@ -164,7 +164,7 @@ func (r *dhcpRack) checkOnSiteChanges() {
 	r.pollCtlOutput("events", "placed directly on its disk\\. Requested change: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
 	// The power cut must not have undone the address change.
 	r.pollCtlOutput("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`)
-	r.pollCtlOutput("doctor", `w3: cannot synchronize the clock\.(\n  -)? Time servers: 10.0.2.99`)
+	r.pollCtlOutput("doctor", `w3: cannot synchronize the clock\. Time servers: 10.0.2.99`)
 	c, err := net.Dial("tcp", qmp)
 	must.NoError(r.t, err)
 	defer c.Close()
