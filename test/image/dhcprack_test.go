@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"html"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -179,7 +180,7 @@ func (r *dhcpRack) runWithQuorumCheck(scenario func()) {
 				began := time.Now()
 				res, err := client.Get("https://" + m.address + ":8080/v1/status?consistent=1")
 				if err == nil {
-					err = errors.Join(json.NewDecoder(res.Body).Decode(&status), res.Body.Close())
+					err = decodeStatus(res, &status)
 				}
 				if term == 0 {
 					term = status.Term
@@ -196,4 +197,17 @@ func (r *dhcpRack) runWithQuorumCheck(scenario func()) {
 		})
 	}
 	scenario()
+}
+
+// decodeStatus reads and closes a response of /v1/status. If the request was refused, the error contains the response,
+// because it states the cause.
+func decodeStatus(res *http.Response, status *adminapi.StatusBody) error {
+	body, err := io.ReadAll(res.Body)
+	if err := errors.Join(err, res.Body.Close()); err != nil {
+		return err
+	}
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", res.Status, body)
+	}
+	return json.Unmarshal(body, status)
 }
