@@ -76,7 +76,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 	return panics.Restart(ctx, func() error {
 		for {
 			changed := m.Node.Changed()
-			if !m.interruptForFencing(m.Node.State()) {
+			if !m.interruptReadings() {
 				changed = nil // Without a reading in progress, a change of the state needs no reaction.
 			}
 			select {
@@ -90,17 +90,21 @@ func (m *Monitor) Run(ctx context.Context) error {
 	})
 }
 
-// interruptForFencing cancels the readings of the BMCs that fencing may need. It reports whether
-// any reading is in progress.
-func (m *Monitor) interruptForFencing(s *witness.State) bool {
+// interruptReadings cancels the readings of the BMCs that fencing may need, or that another witness
+// must now read. It reports whether any reading is in progress.
+func (m *Monitor) interruptReadings() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if len(m.active) == 0 {
+		return false
+	}
+	v := m.Node.View()
 	for _, read := range m.active {
-		if m.yieldToFencing(s, read.target) {
+		if m.yieldToFencing(v.State, read.target) || chooseReader(v, read.target) != m.Node.Name() {
 			read.cancel(errInterrupted)
 		}
 	}
-	return len(m.active) > 0
+	return true
 }
 
 // yieldToFencing starts the quiet period of a target's BMC if fencing may need that BMC for any

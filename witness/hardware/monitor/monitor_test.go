@@ -215,6 +215,25 @@ func TestSuspectedPrimaryInterruptsReadingsOfItsBMC(t *testing.T) {
 	})
 }
 
+// After a start, the witnesses finish their checks of the fence devices one after another. Each
+// check can change which witness reads a BMC. readDevice fails the test if two readings overlap.
+func TestFormerReaderStopsBeforeTheNextOneStarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tc := newTestCluster(t)
+		tc.update(func() { tc.duration = time.Minute })
+		tc.reportDevices("w2", false)
+		tc.reportDevices("w3", false)
+		time.Sleep(2500 * time.Millisecond)
+		for _, name := range witnessNames[1:] {
+			tc.reportDevices(name, true)
+			time.Sleep(2 * time.Second)
+		}
+		must.Equal(t, tc.started["bmc1"]+tc.started["bmc2"]+tc.started["bmc3"] > 2, true, "no reader has changed")
+		time.Sleep(2 * time.Minute)
+		tc.expectPower("ok unknown")
+	})
+}
+
 func TestWitnessWithoutQuorumDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t)
