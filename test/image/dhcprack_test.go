@@ -5,11 +5,9 @@ package image
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"html"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -178,10 +176,8 @@ func (r *dhcpRack) runWithQuorumCheck(scenario func()) {
 			for term := uint64(0); ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
 				var status adminapi.StatusBody
 				began := time.Now()
-				res, err := client.Get("https://" + m.address + ":8080/v1/status?consistent=1")
-				if err == nil {
-					err = decodeStatus(res, &status)
-				}
+				url := "https://" + m.address + ":8080/v1/status?consistent=1"
+				err := lab.APIClient{Client: client}.CallOK(r.t.Context(), http.MethodGet, url, "", &status)
 				if term == 0 {
 					term = status.Term
 				}
@@ -197,17 +193,4 @@ func (r *dhcpRack) runWithQuorumCheck(scenario func()) {
 		})
 	}
 	scenario()
-}
-
-// decodeStatus reads and closes a response of /v1/status. If the request was refused, the error contains the response,
-// because it states the cause.
-func decodeStatus(res *http.Response, status *adminapi.StatusBody) error {
-	body, err := io.ReadAll(res.Body)
-	if err := errors.Join(err, res.Body.Close()); err != nil {
-		return err
-	}
-	if res.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s: %s", res.Status, body)
-	}
-	return json.Unmarshal(body, status)
 }
