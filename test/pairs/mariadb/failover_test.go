@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
@@ -110,6 +111,60 @@ func TestSyncReplicaFreezesAndResumes(t *testing.T) {
 	a.mustRun(a.Stop)
 	b.mustPromote(2)
 	b.waitRows(1, 2, 3, 4)
+}
+
+// TestStalledPrimaryReportsCommitsThatDidNotWait checks the first status after the replica has
+// failed. If it does not report a bypass, the agent assumes that the replica has every commit.
+func TestStalledPrimaryReportsCommitsThatDidNotWait(t *testing.T) {
+	freeze := func(_, b *node) { b.signalServer(syscall.SIGSTOP) }
+	for name, c := range map[string]struct {
+		fail       func(a, b *node)
+		isBypassed bool
+	}{
+		"frozen replica": {fail: func(a, b *node) {
+			freeze(a, b)
+			a.startWrites(2)
+		}},
+		"killed replica": {fail: func(a, b *node) {
+			b.signalServer(syscall.SIGKILL)
+			a.startWrites(2)
+		}},
+		"timeout": {isBypassed: true, fail: func(a, b *node) {
+			freeze(a, b)
+			a.execSQL("SET GLOBAL rpl_semi_sync_master_timeout = 1")
+			a.writeRows(2)
+		}},
+		"turned off between two checks": {isBypassed: true, fail: func(a, b *node) {
+			b.signalServer(syscall.SIGKILL)
+			a.execSQL("SET GLOBAL rpl_semi_sync_master_enabled = OFF")
+			a.writeRows(2)
+			a.execSQL("SET GLOBAL rpl_semi_sync_master_enabled = ON")
+			a.startWrites(3)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := startReplicatingPair(t, "", syncDriverKeys)
+			a.waitInSync()
+			c.fail(a, b)
+			isBypassed := false
+			a.waitConditions(func(st driver.Status) bool {
+				// The agent also stops relying on the replica after any other state than these.
+				isWaiting := st.Sync == driver.InSync || st.Sync == driver.SyncStalled
+				isBypassed = isBypassed || st.SyncBypassed || !isWaiting
+				return st.Sync == driver.SyncStalled
+			})
+			must.Equal(t, isBypassed, c.isBypassed)
+		})
+	}
+}
+
+func TestLateReleaseDoesNotBlockTheFailover(t *testing.T) {
+	t.Parallel()
+	pairs.RunLateRelease(t, pairs.Options{
+		Service:   &service{driverKeys: "synchronous: true"},
+		Port:      3306,
+		RealClock: true,
+	})
 }
 
 // TestCrashedPrimaryRejoins kills a primary while commits wait for the replica. The commits must

@@ -9,9 +9,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/driver/valkey"
 )
@@ -100,6 +102,45 @@ func TestMinReplicasChangedAtRuntime(t *testing.T) {
 		a.waitForSyncState(driver.SyncCatchingUp)
 		b.runCommand("CLIENT", "UNPAUSE")
 		a.waitForSyncState(driver.InSync)
+	})
+}
+
+// TestStalledPrimaryReportsWritesWithoutAReplica checks the first status after the replica has
+// failed. If it does not report a bypass, the agent assumes that the replica has every write.
+func TestStalledPrimaryReportsWritesWithoutAReplica(t *testing.T) {
+	// A change of the settings keeps a primary suspect for a moment, so each case first waits for
+	// the one that made it synchronous.
+	startPair := func(t *testing.T) (a, b *node) {
+		a, b = startSynchronousPair(t, "")
+		for range 10 {
+			a.waitForSyncState(driver.InSync)
+			lab.Sleep(t, 500*time.Millisecond)
+		}
+		return a, b
+	}
+	for name, signal := range map[string]syscall.Signal{"frozen": syscall.SIGSTOP, "killed": syscall.SIGKILL} {
+		t.Run(name+" replica", func(t *testing.T) {
+			a, b := startPair(t)
+			b.sendSignal(signal)
+			must.Equal(t, a.waitForSyncState(driver.SyncStalled).SyncBypassed, false)
+		})
+	}
+	t.Run("turned off between two checks", func(t *testing.T) {
+		a, b := startPair(t)
+		b.sendSignal(syscall.SIGKILL)
+		a.runCommand("CONFIG", "SET", "min-replicas-to-write", 0)
+		a.runCommand("SET", "k", "acknowledged without a replica")
+		a.runCommand("CONFIG", "SET", "min-replicas-to-write", 1)
+		must.Equal(t, a.waitForSyncState(driver.SyncStalled).SyncBypassed, true)
+	})
+}
+
+func TestLateReleaseDoesNotBlockTheFailover(t *testing.T) {
+	t.Parallel()
+	pairs.RunLateRelease(t, pairs.Options{
+		Service:   &service{settings: "appendonly yes", synchronous: true},
+		Port:      port,
+		RealClock: true,
 	})
 }
 

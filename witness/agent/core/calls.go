@@ -114,7 +114,7 @@ func (c *Core) buildReport(now time.Duration) api.MemberReport {
 	report.Failsafe = c.failsafeReport()
 	if t := c.term; t != nil {
 		report.Primary = t.phase == phaseServing
-		report.Mode = t.mode
+		report.Mode = t.reportedMode()
 		// In a release, Ready means that the position includes everything that was written. That is
 		// so if a check after the demotion (statusFresh) has found a replica.
 		wasDemoted := t.phase == phaseClosed && t.mayHaveWritten && t.epoch != 0

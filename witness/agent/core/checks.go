@@ -66,6 +66,8 @@ func (c *Core) evaluatePrimaryCheck(now time.Duration, t *term, checkSucceeded b
 		t.readOnly = false
 		t.instance = status.Instance
 		t.mode = c.replicationMode(now, t)
+		isStillWaiting := status.Sync == driver.SyncStalled && !status.SyncBypassed
+		t.isReplicated = t.mode == api.ModeSync || (t.isReplicated && isStillWaiting)
 		// The witnesses' permission to stop waiting for replicas lasts only while the primary
 		// reports ModeAlone.
 		t.aloneConfirmed = t.aloneConfirmed && t.mode == api.ModeAlone
@@ -87,6 +89,20 @@ func (c *Core) replicationMode(now time.Duration, t *term) api.ReplicationMode {
 		return api.ModeSync
 	}
 	return api.ModeAlone
+}
+
+// reportedMode returns the replication mode for the next report.
+//
+// A serving primary reports ModeAlone even while it still waits for a replica, because that is how
+// it asks for permission to stop waiting. Once it steps down, it withdraws that request by omitting
+// the mode, which leaves the witnesses' record unchanged. Otherwise a release that arrives while
+// the host is being fenced would block the promotion of a replica that has every write.
+func (t *term) reportedMode() api.ReplicationMode {
+	isUnusedRequest := t.mode == api.ModeAlone && t.isReplicated
+	if isUnusedRequest && t.phase >= phaseClosing {
+		return ""
+	}
+	return t.mode
 }
 
 // losePrimaryRole handles a primary that is found stopped or read-only. In maintenance mode, a

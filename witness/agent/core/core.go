@@ -137,6 +137,7 @@ type term struct {
 	releaseSent    bool // The release has been sent at least once.
 	mode           api.ReplicationMode
 	aloneConfirmed bool // The witnesses have recorded ModeAlone.
+	isReplicated   bool // A replica has every write that the service has acknowledged.
 
 	failure       string // Why the term ends, if that was not planned.
 	wasPromoted   bool   // Promote succeeded before the term began to close.

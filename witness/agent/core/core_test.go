@@ -91,6 +91,16 @@ func (w *world) passTime(d time.Duration) {
 	}
 }
 
+// passTimeUntil advances the world until isDone returns true. It fails the test after ten TTLs.
+func (w *world) passTimeUntil(isDone func() bool) {
+	w.Helper()
+	for deadline := w.now + 10*ttl; !isDone(); w.passTime(tick) {
+		if w.now >= deadline {
+			w.Fatal("the condition was not met within ten TTLs")
+		}
+	}
+}
+
 // simulateWrite adds a row on the primary m and replicates it if possible. It checks two
 // invariants: only the lease holder writes, and a synchronous primary has every write that was ever
 // acknowledged.

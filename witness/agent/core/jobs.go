@@ -104,6 +104,8 @@ func (c *Core) chooseJob(now time.Duration) *Job {
 	job := c.newJob(dueKind)
 	if t != nil {
 		job.Timeout = shortTimeout
+		// The service may stop waiting for replicas even if the job fails or is canceled.
+		t.isReplicated = t.isReplicated && dueKind != JobSetAlone
 	}
 	return job
 }

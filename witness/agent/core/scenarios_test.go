@@ -4,7 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/host"
 )
 
 func TestAShortPartitionCausesNoFailover(t *testing.T) {
@@ -42,6 +44,59 @@ func TestAPrimaryGoesAsynchronousOnlyAfterTheWitnessesRecordIt(t *testing.T) {
 		w.passTime(3 * ttl)
 		w.requirePrimary(replica, 2)
 	})
+}
+
+// cutOffUntilRelease isolates a synchronous primary until its lease has expired. The primary then
+// releases the lease and loses power, as if its host were fenced just after the partition has ended.
+// during runs once the primary has noticed that its replica does not respond.
+func (w *world) cutOffUntilRelease(holder *machine, during func()) {
+	w.passTime(2 * ttl)
+	// The partition begins just after a renewal, which leaves time for several status checks.
+	w.passTimeUntil(func() bool { return w.now-holder.lastHeardAt <= tick })
+	w.partitionedUntil, holder.cutOffUntil = w.now+time.Hour, w.now+time.Hour
+	holder.demotionKills = true // A stopped service reports no final position.
+	w.passTime(ttl/4 + tick)
+	during()
+	w.passTimeUntil(func() bool { return w.currentCluster().PendingFence != nil })
+	holder.cutOffUntil = 0
+	w.passTimeUntil(func() bool { return w.currentCluster().Primary != holder.name })
+	must.Equal(w.T, w.currentCluster().LastRelease.Evidence, host.EvidenceClean)
+	holder.core, holder.role, holder.cutOffUntil = nil, driver.RoleStopped, w.now+time.Hour
+	w.passTime(3 * ttl)
+}
+
+func TestALateReleaseOfAWaitingPrimaryDoesNotBlockTheFailover(t *testing.T) {
+	runScenario(t, 1, func(w *world, _, _ *machine) {
+		w.sync = true
+		holder, replica := w.startPair()
+		w.cutOffUntilRelease(holder, func() {})
+		w.requirePrimary(replica, 2)
+	})
+}
+
+func TestALateReleaseBlocksTheFailoverIfThePrimaryDidNotAlwaysWait(t *testing.T) {
+	cases := map[string]func(w *world, holder *machine){
+		"turned off": func(_ *world, holder *machine) { holder.waitsForReplica = false },
+		"turned off for one check": func(w *world, holder *machine) {
+			holder.waitsForReplica = false
+			w.passTime(ttl/4 + tick)
+			holder.waitsForReplica = true
+		},
+		"bypassed between two checks": func(_ *world, holder *machine) { holder.hasBypassedSync = true },
+		"writable after its demotion": func(_ *world, holder *machine) {
+			holder.demotionKills, holder.ignoresDemote = false, true
+		},
+	}
+	for name, during := range cases {
+		t.Run(name, func(t *testing.T) {
+			runScenario(t, 1, func(w *world, _, _ *machine) {
+				w.sync = true
+				holder, replica := w.startPair()
+				w.cutOffUntilRelease(holder, func() { during(w, holder) })
+				must.Equal(t, replica.promotions, 0)
+			})
+		})
+	}
 }
 
 func TestAShutdownHandsOverAtOnce(t *testing.T) {

@@ -60,10 +60,12 @@ type machine struct {
 	epoch              uint64
 	source             *machine
 	waitsForReplica    bool
+	hasBypassedSync    bool // The next check reports a write that did not wait for the replica.
 	rebooted           bool
 	boots              int
 	failsBeforePromote bool // The agent fails before it calls Promote.
 	ignoresDemote      bool // Demote reports success without any effect.
+	demotionKills      bool // Demote times out, so the agent kills the service.
 	hung               bool
 	ineligibleReason   string
 	promotions         int
@@ -274,6 +276,7 @@ func (w *world) checkStatus(m *machine) core.JobResult {
 		s.Source = m.source.address
 	case m.role == driver.RolePrimary && w.sync:
 		s.Sync = syncStateOf(m.waitsForReplica, isPeerCaughtUp)
+		s.SyncBypassed, m.hasBypassedSync = m.hasBypassedSync, false
 	}
 	s.Position = maps.Clone(m.rows)
 	return core.JobResult{Status: s}
@@ -302,7 +305,8 @@ func (w *world) runJob(m *machine, job *core.Job) core.JobResult {
 	case job.Kind == core.JobDemote || job.Kind == core.JobDisarm:
 		m.selfFenceAt = 0
 		m.disarmedTerm = job.Term
-		if job.Kind == core.JobDemote && (m.hung || job.Timeout <= 0) {
+		mustKill := m.hung || m.demotionKills || job.Timeout <= 0
+		if job.Kind == core.JobDemote && mustKill {
 			m.role, m.hung = driver.RoleStopped, false
 		} else if job.Kind == core.JobDemote && m.role == driver.RolePrimary && !m.ignoresDemote {
 			m.role = driver.RoleReplica

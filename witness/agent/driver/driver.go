@@ -157,6 +157,9 @@ type Status struct {
 	// Sync is set by the primary of a [Synchronous] driver. [InSync] must be verified: only members
 	// acknowledge writes, and one of them has every acknowledged write.
 	Sync SyncState
+	// SyncBypassed is set together with [SyncStalled] if the primary may have acknowledged a write
+	// without a member since the previous check, for example after a timeout.
+	SyncBypassed bool
 	// Unreplicated says why a primary may have writes that its replicas lack although their
 	// positions do not show it, as after a reset of its log. No other member is promoted while it
 	// is set.

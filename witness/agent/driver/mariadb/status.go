@@ -147,9 +147,7 @@ func (s *server) collectStatus(ctx context.Context) (driver.Status, error) {
 		problems = slices.Insert(problems, 0, errorText(s.checkReplicaEligible(ctx, st, saved, &out)))
 	}
 	if s.Synchronous && st.isPrimary() {
-		var warnings []string
-		out.Sync, warnings = s.checkSync(ctx, st, saved, counters, out.Unreplicated == "")
-		out.Warnings = append(out.Warnings, warnings...)
+		s.reportSync(ctx, st, saved, counters, &out)
 	}
 	problems = slices.DeleteFunc(problems, func(text string) bool { return text == "" })
 	out.IneligibleReason = truncateForReport(strings.Join(problems, ". "))

@@ -66,10 +66,12 @@ func (s *server) querySemiSyncCounters(ctx context.Context) (row, error) {
 
 // syncTracker is the state that one status check of a primary passes on to the next.
 type syncTracker struct {
-	// verifiedFingerprint is the result of [syncFingerprint] at the time when a member had all
-	// commits and only members acknowledged. While the fingerprint stays the same, every later
-	// commit has waited for a member.
+	// verifiedFingerprint is the result of [syncFingerprint], and the number of semi-synchronous
+	// replicas, at the time when a member had all commits and only members acknowledged. While both
+	// stay the same, every later commit has waited for a member.
 	verifiedFingerprint string
+	// lastFingerprint is the result of [syncFingerprint] at the previous check.
+	lastFingerprint string
 	// acks counts the acknowledged commits. lastProgress is when acks last rose, or when no commit
 	// was waiting.
 	acks         string
@@ -82,9 +84,28 @@ type syncTracker struct {
 func syncFingerprint(st serverState, counters row, members []api.Endpoint) string {
 	return fmt.Sprint(st.instance, members, []string{
 		counters["Rpl_semi_sync_master_no_tx"], counters["Rpl_semi_sync_master_no_times"],
-		counters["Rpl_semi_sync_master_clients"], counters["Slave_connections"],
+		counters["Slave_connections"],
 	})
 }
+
+// reportSync adds the state of synchronous replication on a primary to its status, together with
+// any warnings about it.
+func (s *server) reportSync(ctx context.Context, st serverState, saved savedState, counters row, out *driver.Status) {
+	s.mu.Lock()
+	previousFingerprint := s.syncTracker.lastFingerprint
+	s.mu.Unlock()
+	state, warnings := s.checkSync(ctx, st, saved, counters, out.Unreplicated == "")
+	out.Sync = state
+	out.Warnings = append(out.Warnings, warnings...)
+
+	alwaysWaits := st.isSemiSyncStrict() && !hasStoppedWaiting(counters)
+	isUnchanged := syncFingerprint(st, counters, s.clusterConfig().Peers) == previousFingerprint
+	out.SyncBypassed = state == driver.SyncStalled && !(alwaysWaits && isUnchanged)
+}
+
+// hasStoppedWaiting reports whether a primary's counters show that its commits do not wait for a
+// replica. That is also the case after a timeout, although the setting is still on.
+func hasStoppedWaiting(counters row) bool { return counters["Rpl_semi_sync_master_status"] != "ON" }
 
 // checkSync returns the state of synchronous replication on a primary, and any warnings about it.
 // complete is false if the replicas may lack writes that their positions do not show, because the
@@ -120,9 +141,10 @@ func (s *server) checkSync(
 		tracker.lastProgress = time.Now()
 	}
 	clients, _ := strconv.Atoi(counters["Rpl_semi_sync_master_clients"]) // The server wrote the number.
-	gaveUp := counters["Rpl_semi_sync_master_status"] != "ON"
-	stuck := clients == 0 || gaveUp || time.Since(tracker.lastProgress) >= s.SynchronousTimeout
-	fingerprint := syncFingerprint(st, counters, cluster.Peers)
+	stuck := clients == 0 || hasStoppedWaiting(counters) || time.Since(tracker.lastProgress) >= s.SynchronousTimeout
+	tracker.lastFingerprint = syncFingerprint(st, counters, cluster.Peers)
+	// A replica that has disconnected may be the only one that had all commits.
+	fingerprint := fmt.Sprint(tracker.lastFingerprint, clients)
 	verifiedFingerprint := tracker.verifiedFingerprint
 	tracker.verifiedFingerprint = ""
 	switch {

@@ -80,7 +80,7 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	s.rewriteAfterFullDisk(ctx, st, &r)
 	s.completeReport(ctx, st, &r)
 	if st.isPrimary() && s.Synchronous {
-		r.Sync = s.updateSync(st, generation)
+		r.Sync, r.SyncBypassed = s.updateSync(st, generation)
 	}
 	return r.Status, nil
 }

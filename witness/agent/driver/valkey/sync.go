@@ -128,6 +128,8 @@ type syncTracker struct {
 	// required is the point that a member must reach. It is empty unless the conditions held at the
 	// last observation.
 	required streamPoint
+	// isReached is true once a member has been seen at required.
+	isReached bool
 
 	// The conditions may also have been interrupted between two observations, by CONFIG SET or by a
 	// replica that has left again. events counts both causes. When it changes, suspect is set to
@@ -145,8 +147,8 @@ func (s *server) syncGeneration() uint64 {
 	return s.sync.generation
 }
 
-// updateSync returns the state of synchronous replication on a primary. generation is the result of
-// syncGeneration from before st was read.
+// updateSync returns the state of synchronous replication on a primary, and the value of
+// [driver.Status.SyncBypassed]. generation is the result of syncGeneration from before st was read.
 //
 // The result is [driver.InSync] only if the primary requires a replica, all replicas are members,
 // and a member has reached the tracker's required offset. Otherwise a failover could lose
@@ -158,7 +160,7 @@ func (s *server) syncGeneration() uint64 {
 //   - SyncStalled: the primary requires a replica, but too few respond. The agent then calls
 //     SetAlone(true), once the witnesses agree.
 //   - SyncCatchingUp: the primary requires a replica, but the conditions of InSync are not all met.
-func (s *server) updateSync(st serverState, generation uint64) driver.SyncState {
+func (s *server) updateSync(st serverState, generation uint64) (state driver.SyncState, bypassed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	members, others := s.splitReplicas(st)
@@ -172,15 +174,16 @@ func (s *server) updateSync(st serverState, generation uint64) driver.SyncState 
 	rejectsWrites := st.info.number("min_slaves_good_slaves") < st.settings.number("min-replicas-to-write")
 	switch {
 	case !waits && hasMember(func(r replica) bool { return r.lag <= 1 && r.offset > 0 }):
-		return driver.SyncRejoined
+		return driver.SyncRejoined, false
 	case !waits:
-		return driver.SyncAlone
+		return driver.SyncAlone, false
 	case rejectsWrites, !hasMember(func(r replica) bool { return r.lag <= maxLag }):
-		return driver.SyncStalled
+		return driver.SyncStalled, !s.sync.isReached || s.sync.suspect != 0
 	case verifiable && hasMember(func(r replica) bool { return r.offset >= s.sync.required.offset }):
-		return driver.InSync
+		s.sync.isReached = true
+		return driver.InSync, false
 	}
-	return driver.SyncCatchingUp
+	return driver.SyncCatchingUp, false
 }
 
 // update advances the offset that a member must reach. verifiable reports that the primary waits
@@ -199,6 +202,7 @@ func (t *syncTracker) update(st serverState, verifiable bool, now time.Time) {
 	}
 	if t.suspect != 0 && now.Sub(t.suspectSince) >= ackDelay {
 		t.required.offset = t.suspect
+		t.isReached = false
 		t.suspect = 0
 	}
 	if t.suspect == 0 && t.events != events {
