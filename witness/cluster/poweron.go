@@ -13,7 +13,8 @@ import (
 )
 
 // This file restores redundancy after a failover: a host that the witnesses fenced on their own
-// decision is powered on again once its successor is primary.
+// decision is powered on again once its successor is primary. The host is also powered on if no
+// successor can be promoted, because its member may then be the only one that can end the outage.
 //
 // Invariant: an automatic power-on never starts a second primary, and never undoes a power-off that
 // an operator requested or confirmed.
@@ -41,6 +42,10 @@ const (
 const (
 	// minOffTime lets the power supplies discharge. Some BMCs refuse a power-on before that.
 	minOffTime = 5 * time.Second
+
+	// successorTimeout is how long a cluster without a primary waits for a member to become
+	// eligible, before the host of its former primary is powered on.
+	successorTimeout = 30 * time.Second
 
 	firstPowerOnBackoff = 10 * time.Second
 	maxPowerOnBackoff   = 5 * time.Minute
@@ -141,7 +146,7 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 		}
 	}
 	for c := range s.MembersOnHost(name) {
-		if !hasPromotedPrimary(c, name) {
+		if !hasPromotedPrimary(c, name) && !s.needsFormerPrimary(c, name) {
 			reason := "cluster " + c.Name + " has not finished promoting a new primary"
 			return &powerOnBlocker{rule: rulePowerOnSuccessor, reason: reason, temporary: true}
 		}
@@ -159,10 +164,32 @@ func hasPromotedPrimary(c *Cluster, fenced string) bool {
 	return m != nil && m.Healthy() && m.ReportsPrimary()
 }
 
+// needsFormerPrimary reports whether a cluster has no primary, its last primary ran on the fenced
+// host, and no member on another host can be promoted. In maintenance mode, it returns false.
+func (s *Registry) needsFormerPrimary(c *Cluster, fenced string) bool {
+	if c.Primary != "" || c.LastRelease == nil || c.Settings.Pause {
+		return false
+	}
+	former := c.LastRelease.Member
+	// A host that runs although it was fenced blocks every promotion. A power-on would not help.
+	if hostOf(c.Spec, former) != fenced || s.CheckFencedHosts(c, "") != nil {
+		return false
+	}
+	canTakeOver := func(m Member) bool { return m.Name != former && s.CheckEligible(c, &m) == nil }
+	return !slices.ContainsFunc(c.Members, canTakeOver)
+}
+
 // checkPowerOnDue returns a blocker unless the host should be powered on at the given time.
 func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker {
 	if blocker := s.checkPowerOnSafe(name); blocker != nil {
 		return blocker
+	}
+	for c := range s.MembersOnHost(name) {
+		if s.needsFormerPrimary(c, name) && now.Sub(c.LastRelease.At) < successorTimeout {
+			reason := fmt.Sprintf("cluster %s waits up to %s for another member to become eligible",
+				c.Name, successorTimeout)
+			return &powerOnBlocker{rule: rulePowerOnSuccessor, reason: reason, temporary: true}
+		}
 	}
 	state := s.Host(name).PowerOn
 	window := defaultFenceWindow
@@ -200,8 +227,14 @@ func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 	if blocker := s.checkPowerOnDue(name, now); blocker != nil {
 		return blocker.toFinding(name)
 	}
-	text := name + " is being powered on automatically. A new primary was promoted, " +
-		"and the services on this host will start read-only"
+	cause := "A new primary was promoted"
+	for c := range s.MembersOnHost(name) {
+		if s.needsFormerPrimary(c, name) {
+			cause = "No other member of " + c.Name + " can be promoted"
+		}
+	}
+	text := name + " is being powered on automatically. " + cause +
+		", and the services on this host will start read-only"
 	return health.Finding{Rule: RulePowerOn, Verdict: health.Yes, Text: text}
 }
 

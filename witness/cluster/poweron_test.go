@@ -111,6 +111,29 @@ func TestFencedHostIsPoweredOnAfterThePromotion(t *testing.T) {
 	must.Equal(t, f.State().AnyAwaitsPowerOn(), false)
 }
 
+// The replicas fail just after the power-off, so only the fenced member can end the outage.
+func TestFormerPrimaryIsPoweredOnIfNoReplicaCanBePromoted(t *testing.T) {
+	f := startFailover(t)
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.ExpireLease(t, 2)
+	f.ExpireLease(t, 3)
+	f.advanceTime(20 * time.Second)
+	f.expectStaysOff("power-on.successor")
+	f.advanceTime(10 * time.Second)
+	must.Contain(t, fmt.Sprint(witness.Evaluate(f.View(), "demo").Findings), "No other member of demo can be promoted")
+	f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
+	f.promoteMember("pg1")
+	must.Equal(t, f.DemoCluster().Primary, "pg1")
+}
+
+func TestFormerPrimaryStaysOffWhileAReplicaCanBePromoted(t *testing.T) {
+	f := startFailover(t)
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.ExpireLease(t, 2)
+	f.advanceTime(time.Hour)
+	f.expectStaysOff("power-on.successor")
+}
+
 // With evidence other than a power-off, the successor is promoted first.
 func TestPowerOnFollowsALatePowerOff(t *testing.T) {
 	f := startFailover(t)
@@ -207,6 +230,14 @@ func TestHostStaysOff(t *testing.T) {
 			f.advanceTime(time.Hour)
 			f.expectStaysOff(c.rule)
 			must.Contain(t, f.nextStepsText(), "witnessctl fence on h1")
+		})
+		t.Run(name+", and no replica is left", func(t *testing.T) {
+			f := startFailover(t)
+			c.play(f)
+			f.ExpireLease(t, 2)
+			f.ExpireLease(t, 3)
+			f.advanceTime(time.Hour)
+			f.expectStaysOff(c.rule)
 		})
 	}
 }

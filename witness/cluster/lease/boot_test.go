@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // A shared host is powered on only if every lease on it starts read-only and has a new primary.
@@ -32,4 +33,28 @@ func TestPowerOnOfASharedHost(t *testing.T) {
 		env.runDecisions(cluster.OutcomeConfirmed)
 		must.Equal(t, env.State().Host("a").Fenced, !secondStartsReadOnly)
 	}
+}
+
+// The release of a primary that has stopped waiting for its replica arrives while its host is being
+// fenced. The replica may then lack writes, so only the former primary can end the outage.
+func TestPowerOnOfTheOnlyMemberWithAllWrites(t *testing.T) {
+	env := newDatabase(t, "ab", api.ModeSync)
+	report := primaryReport(10, api.ModeSync, 2)
+	report.StartsReadOnly = true
+	env.expectRenewal("db/a", report, api.LeaseActionServe)
+	release := env.newRelease("db/a", lease.MemberReport{Mode: api.ModeAlone, Seq: 3, StartsReadOnly: true})
+	env.expireSessions("db/a")
+	env.runDecisions("")
+	must.Equal(t, env.State().PendingPowerOff("a") != nil, true)
+	env.MustApply(release)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	env.expectAcquire("db/b", replicaReport(10, 0, 1), "without waiting for a replica")
+
+	env.advanceTime(29 * time.Second)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, true)
+	env.advanceTime(time.Second)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, false)
+	env.expectAcquire("db/a", replicaReport(12, 0, 1), "holds")
 }
