@@ -10,9 +10,9 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// RunLateRelease isolates a synchronous primary until the witnesses begin to fence it, and then
-// ends the partition. The primary's release of the lease thus arrives during the power-off. The
-// replica has every acknowledged write, so it must be promoted.
+// RunLateRelease cuts a synchronous primary off from its replica and the witnesses, and ends the
+// partition when they begin to fence it. The primary's release of the lease thus arrives during the
+// power-off. The replica has every acknowledged write, so it must be promoted.
 func RunLateRelease(t testing.TB, o Options) {
 	// The primary needs time to notice that its replica is unreachable, before it steps down.
 	o.TTL = 15 * time.Second
@@ -25,7 +25,9 @@ func RunLateRelease(t testing.TB, o Options) {
 	primary.BMC.SetPowerDelay(t, 8*time.Second)
 
 	failedAt := time.Now()
-	p.Lab.Isolate(t, primary.Host)
+	// The client still reaches the primary, so its writes wait for the replica.
+	cutWitnesses(t, p, primary, nil)
+	cutPeer(t, p, primary, nil)
 	p.waitForEvent(t, "planned-fence-off", failedAt)
 	p.Lab.Heal(t, primary.Host)
 	p.waitForEvent(t, "primary-failed", failedAt) // Only the primary's own release causes this event.

@@ -35,6 +35,7 @@ const (
 	rulePowerOnReadOnly  = "power-on.read-only"
 	rulePowerOnAttempts  = "power-on.attempts"
 	rulePowerOnSuccessor = "power-on.successor"
+	rulePowerOnCandidate = "power-on.candidate"
 	rulePowerOnRate      = "power-on.rate"
 	rulePowerOnBackoff   = "power-on.backoff"
 )
@@ -43,9 +44,9 @@ const (
 	// minOffTime lets the power supplies discharge. Some BMCs refuse a power-on before that.
 	minOffTime = 5 * time.Second
 
-	// successorTimeout is how long a cluster without a primary waits for a member to become
-	// eligible, before the host of its former primary is powered on.
-	successorTimeout = 30 * time.Second
+	// candidateTimeout is how long a cluster must have had no primary before the host of its former
+	// primary is powered on. A replica may still become eligible in that time.
+	candidateTimeout = 30 * time.Second
 
 	firstPowerOnBackoff = 10 * time.Second
 	maxPowerOnBackoff   = 5 * time.Minute
@@ -60,6 +61,13 @@ type BootChecker interface {
 	// CheckStartsReadOnly returns nil if the member accepts no writes after a boot until the
 	// witnesses make it primary. Otherwise the error says why it might. It runs inside Apply.
 	CheckStartsReadOnly(c *Cluster, member string) error
+}
+
+// FormerPrimaryChecker is a [Kind] whose former primary can end an outage by starting again.
+type FormerPrimaryChecker interface {
+	// NeedsFormerPrimary reports whether the named member is the only one that could become the
+	// primary again. The cluster has no primary. It runs inside Apply.
+	NeedsFormerPrimary(s *Registry, c *Cluster, former string) bool
 }
 
 // CheckStartsReadOnly returns nil if no service on the host can start writable after a boot.
@@ -165,7 +173,7 @@ func hasPromotedPrimary(c *Cluster, fenced string) bool {
 }
 
 // needsFormerPrimary reports whether a cluster has no primary, its last primary ran on the fenced
-// host, and no member on another host can be promoted. In maintenance mode, it returns false.
+// host, and no other member is eligible to replace it. In maintenance mode, it returns false.
 func (s *Registry) needsFormerPrimary(c *Cluster, fenced string) bool {
 	if c.Primary != "" || c.LastRelease == nil || c.Settings.Pause {
 		return false
@@ -175,8 +183,8 @@ func (s *Registry) needsFormerPrimary(c *Cluster, fenced string) bool {
 	if hostOf(c.Spec, former) != fenced || s.CheckFencedHosts(c, "") != nil {
 		return false
 	}
-	canTakeOver := func(m Member) bool { return m.Name != former && s.CheckEligible(c, &m) == nil }
-	return !slices.ContainsFunc(c.Members, canTakeOver)
+	checker, ok := c.kind.(FormerPrimaryChecker)
+	return ok && checker.NeedsFormerPrimary(s, c, former)
 }
 
 // checkPowerOnDue returns a blocker unless the host should be powered on at the given time.
@@ -185,10 +193,10 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 		return blocker
 	}
 	for c := range s.MembersOnHost(name) {
-		if s.needsFormerPrimary(c, name) && now.Sub(c.LastRelease.At) < successorTimeout {
-			reason := fmt.Sprintf("cluster %s waits up to %s for another member to become eligible",
-				c.Name, successorTimeout)
-			return &powerOnBlocker{rule: rulePowerOnSuccessor, reason: reason, temporary: true}
+		if s.needsFormerPrimary(c, name) && now.Sub(c.LastRelease.At) < candidateTimeout {
+			reason := fmt.Sprintf("the witnesses first wait up to %s for another member of %s to become eligible",
+				candidateTimeout, c.Name)
+			return &powerOnBlocker{rule: rulePowerOnCandidate, reason: reason, temporary: true}
 		}
 	}
 	state := s.Host(name).PowerOn

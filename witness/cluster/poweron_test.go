@@ -118,12 +118,24 @@ func TestFormerPrimaryIsPoweredOnIfNoReplicaCanBePromoted(t *testing.T) {
 	f.ExpireLease(t, 2)
 	f.ExpireLease(t, 3)
 	f.advanceTime(20 * time.Second)
-	f.expectStaysOff("power-on.successor")
+	f.expectStaysOff("power-on.candidate")
 	f.advanceTime(10 * time.Second)
 	must.Contain(t, fmt.Sprint(witness.Evaluate(f.View(), "demo").Findings), "No other member of demo can be promoted")
 	f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
 	f.promoteMember("pg1")
 	must.Equal(t, f.DemoCluster().Primary, "pg1")
+}
+
+// The host is powered on, but never starts. That must not keep a returning replica from taking over.
+func TestReplicaIsPromotedAfterAPowerOnWithoutEffect(t *testing.T) {
+	f := startFailover(t)
+	f.finishAction(cluster.ActionFenceOff, cluster.OutcomeConfirmed)
+	f.ExpireLease(t, 2)
+	f.ExpireLease(t, 3)
+	f.advanceTime(time.Minute)
+	f.finishAction(cluster.ActionFenceOn, cluster.OutcomeConfirmed)
+	f.promoteMember("pg2")
+	must.Equal(t, f.DemoCluster().Primary, "pg2")
 }
 
 func TestFormerPrimaryStaysOffWhileAReplicaCanBePromoted(t *testing.T) {

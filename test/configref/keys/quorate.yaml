@@ -782,7 +782,7 @@
   text: For Patroni and lease clusters, the `fsid` of the Ceph cluster that stores all data of this database or service. This key is required if a member's host has a `ceph` fence device. Quorate cannot verify that all data is on Ceph. If the service also writes elsewhere, a failover can cause split-brain.
   example: 5f1c0a52-7d3e-4b86-9a41-c2e8d60b7f13
 - key: clusters[].power_on
-  text: Whether a fenced host is powered on again after the failover. With `auto`, Quorate powers the host on, unless a service on that host might start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
+  text: Whether a fenced host is powered on again after the failover, or if no replica can be promoted. With `auto`, Quorate powers the host on, unless a service on that host might start as a primary. With `manual`, the host stays off until an operator powers it on. Corosync clusters do not accept `auto`.
   values: [auto, manual]
   default_text: "`auto`, except for corosync"
   example: manual

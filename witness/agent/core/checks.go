@@ -59,6 +59,7 @@ func (c *Core) evaluatePrimaryCheck(now time.Duration, t *term, checkSucceeded b
 	case status.Idle:
 		c.closeTerm(now, "the resource manager (Pacemaker) no longer wants to run the service on this host")
 	case !checkSucceeded:
+		t.isReplicated = false // Synchronous replication may have been turned off unnoticed.
 	case status.Role != driver.RolePrimary:
 		c.losePrimaryRole(now, t)
 	default:
@@ -97,6 +98,9 @@ func (c *Core) replicationMode(now time.Duration, t *term) api.ReplicationMode {
 // it asks for permission to stop waiting. Once it steps down, it withdraws that request by omitting
 // the mode, which leaves the witnesses' record unchanged. Otherwise a release that arrives while
 // the host is being fenced would block the promotion of a replica that has every write.
+//
+// The agent does not notice if an administrator turns off synchronous replication after the last
+// check. The same limit applies to a primary that crashes in ModeSync.
 func (t *term) reportedMode() api.ReplicationMode {
 	isUnusedRequest := t.mode == api.ModeAlone && t.isReplicated
 	if isUnusedRequest && t.phase >= phaseClosing {

@@ -137,7 +137,7 @@ type term struct {
 	releaseSent    bool // The release has been sent at least once.
 	mode           api.ReplicationMode
 	aloneConfirmed bool // The witnesses have recorded ModeAlone.
-	isReplicated   bool // A replica has every write that the service has acknowledged.
+	isReplicated   bool // At the last check, a replica had every acknowledged write.
 
 	failure       string // Why the term ends, if that was not planned.
 	wasPromoted   bool   // Promote succeeded before the term began to close.

@@ -323,6 +323,7 @@ func (c *Core) handlePromotionResult(now time.Duration, job *Job, result JobResu
 func (c *Core) handleStatusResult(now time.Duration, job *Job, result JobResult) {
 	previousRole := c.status.Role
 	previousInstance := c.status.Instance
+	startedReadOnly := c.status.StartsReadOnly
 	c.status = result.Status
 	c.statusFresh = true
 	c.nextCheckAt = now + min(c.ttl/3, time.Second)
@@ -333,9 +334,12 @@ func (c *Core) handleStatusResult(now time.Duration, job *Job, result JobResult)
 	case result.Err != nil:
 		// StartsReadOnly is kept. A hung service still starts the same way, and its host is likely
 		// to be fenced next.
-		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly, Instance: previousInstance}
+		c.status = driver.Status{StartsReadOnly: startedReadOnly, Instance: previousInstance}
 		c.serviceError = describeFailedCheck(result.Err)
 	case c.status.Role == driver.RoleStopped:
+		// A driver cannot examine a stopped service. The release of a primary that has crashed or
+		// was killed keeps the last known value, because it may be the last report before fencing.
+		c.status.StartsReadOnly = c.status.StartsReadOnly || (startedReadOnly && c.term != nil)
 		c.followedEpoch = 0
 		if previousRole != driver.RoleStopped {
 			c.serviceError = ""

@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -71,6 +72,8 @@ func TestALateReleaseOfAWaitingPrimaryDoesNotBlockTheFailover(t *testing.T) {
 		holder, replica := w.startPair()
 		w.cutOffUntilRelease(holder, func() {})
 		w.requirePrimary(replica, 2)
+		// The host could be powered on again, although its service was stopped before the release.
+		must.NoError(t, w.State().CheckStartsReadOnly(holder.name))
 	})
 }
 
@@ -81,6 +84,10 @@ func TestALateReleaseBlocksTheFailoverIfThePrimaryDidNotAlwaysWait(t *testing.T)
 			holder.waitsForReplica = false
 			w.passTime(ttl/4 + tick)
 			holder.waitsForReplica = true
+		},
+		"turned off while the checks fail": func(_ *world, holder *machine) {
+			holder.checkErr = driver.MarkRefused(errors.New("too many connections"))
+			holder.waitsForReplica = false
 		},
 		"bypassed between two checks": func(_ *world, holder *machine) { holder.hasBypassedSync = true },
 		"writable after its demotion": func(_ *world, holder *machine) {

@@ -279,6 +279,7 @@ func (w *world) checkStatus(m *machine) core.JobResult {
 		s.SyncBypassed, m.hasBypassedSync = m.hasBypassedSync, false
 	}
 	s.Position = maps.Clone(m.rows)
+	s.StartsReadOnly = true
 	return core.JobResult{Status: s}
 }
 

@@ -1,10 +1,12 @@
 package lease_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -53,8 +55,51 @@ func TestPowerOnOfTheOnlyMemberWithAllWrites(t *testing.T) {
 	env.advanceTime(29 * time.Second)
 	env.runDecisions(cluster.OutcomeConfirmed)
 	must.Equal(t, env.State().Host("a").Fenced, true)
+	must.Contain(t, fmt.Sprint(witness.Remediation(env.View(), "db").NextSteps), "a will be powered on automatically")
 	env.advanceTime(time.Second)
 	env.runDecisions(cluster.OutcomeConfirmed)
 	must.Equal(t, env.State().Host("a").Fenced, false)
 	env.expectAcquire("db/a", replicaReport(12, 0, 1), "holds")
+}
+
+// The member of app on host b is eligible, but its primary must run on the same host as that of db.
+func TestPowerOnOfTheOnlyHostForAColocationGroup(t *testing.T) {
+	inGroup := func(c *cluster.ClusterSpec) { c.ColocationGroup = "shop" }
+	env := newTestEnv(t, leaseSpec("db", "ab", inGroup), leaseSpec("app", "ab", inGroup))
+	startsReadOnly := func(r lease.MemberReport) lease.MemberReport {
+		r.StartsReadOnly = true
+		return r
+	}
+	env.expectAcquire("db/b", replicaReport(0, 0, 0), "")
+	env.expectAcquire("app/a", ready, "")
+	env.expectAcquire("db/a", replicaReport(0, 0, 0), "holds")
+	env.expectAcquire("app/a", ready, "holds")
+	env.expectAcquire("app/b", ready, "")
+	env.expectRenewal("app/a", startsReadOnly(serving), api.LeaseActionServe)
+	env.expectRenewal("db/a", startsReadOnly(primaryReport(10, api.ModeSync, 2)), api.LeaseActionServe)
+	env.expectRenewal("db/b", replicaReport(10, 1, 0), api.LeaseActionFollow)
+
+	release := env.newRelease("db/a", startsReadOnly(lease.MemberReport{Mode: api.ModeAlone, Seq: 3}))
+	env.expireSessions("db/a", "app/a")
+	env.runDecisions("")
+	env.MustApply(release)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, true)
+	env.advanceTime(time.Minute)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, false)
+}
+
+// The host is powered on, but never starts. That must not keep a returning replica from taking over.
+func TestReplicaIsPromotedAfterAPowerOnWithoutEffect(t *testing.T) {
+	env := newDatabase(t, "ab", api.ModeSync)
+	report := primaryReport(10, api.ModeSync, 2)
+	report.StartsReadOnly = true
+	env.expectRenewal("db/a", report, api.LeaseActionServe)
+	env.expireAndFence("db/a")
+	env.expireSessions("db/b")
+	env.advanceTime(time.Minute)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, false)
+	env.expectAcquire("db/b", replicaReport(10, 0, 1), "holds")
 }
