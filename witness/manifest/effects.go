@@ -74,8 +74,7 @@ var changeEffects = map[string]string{
 		"An operator can override the limit",
 	"clusters.fence_window": "a host can be fenced at most `fence_limit` times per `fence_window` (10m by default). " +
 		"An operator can override the limit",
-	"clusters.power_on": "`power_on` controls whether a fenced host is powered on automatically after " +
-		"a failover, or if no replica can be promoted",
+	"clusters.power_on":          "`power_on` controls whether a fenced host is powered on again automatically",
 	"clusters.accepted_evidence": "a failover accepts only these kinds of proof that the old primary has stopped",
 	"clusters.data_on_ceph": "a failed primary can be fenced with the Ceph blocklist instead of being powered off. " +
 		"This requires that all of the primary's data is on this Ceph cluster",
