@@ -22,7 +22,9 @@ func RunLateRelease(t testing.TB, o Options) {
 	replica := primary.Peer
 	p.waitUntilEligible(t, replica)
 	lab.Sleep(t, 5*time.Second) // Redis cannot confirm synchronous replication just after it was turned on.
-	primary.BMC.SetPowerDelay(t, 8*time.Second)
+	// The delay must be shorter than the interval at which the witnesses repeat the command.
+	primary.BMC.SetPowerDelay(t, 4*time.Second)
+	epoch := must.Get(p.View(t.Context()))(t).Epoch
 
 	failedAt := time.Now()
 	// The client still reaches the primary, so its writes wait for the replica.
@@ -35,6 +37,7 @@ func RunLateRelease(t testing.TB, o Options) {
 	lab.WaitValue(t, lab.DefaultTimeout, "a write on the replica", func(context.Context) (bool, error) {
 		return true, p.Client.CheckAckedSince(failedAt, replica.Name)
 	})
+	must.Equal(t, must.Get(p.View(t.Context()))(t).Epoch, epoch+1, "the epoch after one failover")
 	primary.BMC.SetPowerDelay(t, 0)
 	p.Heal(t)
 	must.Equal(t, len(p.CheckInvariants(t).Acked), 0, "lost writes")
