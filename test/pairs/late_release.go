@@ -21,7 +21,6 @@ func RunLateRelease(t testing.TB, o Options) {
 	primary := p.Heal(t)
 	replica := primary.Peer
 	p.waitUntilEligible(t, replica)
-	lab.Sleep(t, 5*time.Second) // Redis cannot confirm synchronous replication just after it was turned on.
 	// The delay must be shorter than the interval at which the witnesses repeat the command.
 	primary.BMC.SetPowerDelay(t, 4*time.Second)
 	epoch := must.Get(p.View(t.Context()))(t).Epoch

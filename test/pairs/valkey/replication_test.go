@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/test/pairs"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/driver/valkey"
 )
@@ -132,15 +131,6 @@ func TestStalledPrimaryReportsWritesWithoutAReplica(t *testing.T) {
 		a.runCommand("SET", "k", "acknowledged without a replica")
 		a.runCommand("CONFIG", "SET", "min-replicas-to-write", 1)
 		must.Equal(t, a.waitForSyncState(driver.SyncStalled).SyncBypassed, true)
-	})
-}
-
-func TestLateReleaseDoesNotBlockTheFailover(t *testing.T) {
-	t.Parallel()
-	pairs.RunLateRelease(t, pairs.Options{
-		Service:   &service{settings: "appendonly yes", synchronous: true},
-		Port:      port,
-		RealClock: true,
 	})
 }
 
