@@ -147,7 +147,12 @@ func TestSessionsAcrossSwitchover(t *testing.T) {
 	// A transaction that ends within drain_timeout commits, and its client stays connected.
 	switched := make(chan error, 1)
 	go func() { switched <- switchOver(", on_drain_timeout: terminate") }()
-	lab.WaitFor(t, lab.DefaultTimeout, "the pause", func() bool { return r.isPaused(t, "behind") })
+	lab.WaitFor(t, lab.DefaultTimeout, "the pause", func() bool {
+		if len(switched) > 0 {
+			t.Fatal("the switchover ended before the pause was seen: ", <-switched)
+		}
+		return r.isPaused(t, "behind")
+	})
 	_, commitErr := short.Exec(t.Context(), "COMMIT")
 	must.NoError(t, errors.Join(commitErr, <-switched))
 	must.Equal(t, lab.WaitValue(t, lab.DefaultTimeout, "a leader", r.cluster.Leader), second)
