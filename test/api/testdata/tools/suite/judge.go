@@ -35,13 +35,16 @@ func (s *suite) judge(op *operation, role string, r *request, res *http.Response
 		return err
 	}
 	var problem struct {
-		Code, Rule string
-		Alone      bool `json:"read_only"`
-		Valid      any
+		Code, Rule, Message string
+		Alone               bool `json:"read_only"`
+		Valid               any
 	}
 	_ = json.Unmarshal(body, &problem) // a success has none
 	refused := strings.Contains(res.Header.Get("Content-Type"), "problem")
 	roles, closed := op.Extensions["x-roles"].([]any)
+	lacksFencePermission := strings.Contains(problem.Message, "does not have the fence permission")
+	isExpectedRefusal := lacksFencePermission && role == "operator" && mayRunFailover(op, r)
+	hasWrongRole := problem.Rule == "access.role" && !isExpectedRefusal
 	switch may := slices.Contains(roles, any(role)); {
 	case refused && res.StatusCode >= 500 && (problem.Code != "no-quorum" || !s.NoMajority && !problem.Alone):
 		return errors.New("it is the witness that has failed")
@@ -49,10 +52,24 @@ func (s *suite) judge(op *operation, role string, r *request, res *http.Response
 		return errors.New("accepted: " + r.broken)
 	case !refused && closed && !may:
 		return errors.New("accepted of a role that may not")
-	case may && op.Extensions["x-permission"] != nil && (res.StatusCode == http.StatusUnauthorized || problem.Rule == "access.role"):
-		return errors.New("refused to a role that may")
+	case may && op.Extensions["x-permission"] != nil && (res.StatusCode == http.StatusUnauthorized || hasWrongRole):
+		return errors.New("a role that has the permission was refused")
 	}
 	return nil
+}
+
+// mayRunFailover reports whether a request can run the steps of a recovery plan in failover mode.
+// Those steps power hosts off, so they require the fence permission in addition to x-permission.
+func mayRunFailover(op *operation, r *request) bool {
+	switch op.OperationID {
+	case "start-plan", "start-failback":
+		return strings.Contains(r.body, `"mode":"failover"`)
+	case "abort-execution":
+		return strings.Contains(r.body, `"rollback":true`)
+	case "resume-execution":
+		return true // The request does not show the mode of the execution.
+	}
+	return false
 }
 
 // described returns an error unless the description has an answer: its status by number, its headers, its type, each field and word.
