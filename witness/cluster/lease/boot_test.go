@@ -103,3 +103,39 @@ func TestReplicaIsPromotedAfterAPowerOnWithoutEffect(t *testing.T) {
 	must.Equal(t, env.State().Host("a").Fenced, false)
 	env.expectAcquire("db/b", replicaReport(10, 0, 1), "holds")
 }
+
+func TestFormerPrimaryStaysOffInMaintenanceMode(t *testing.T) {
+	env := newDatabase(t, "ab", api.ModeSync)
+	report := primaryReport(10, api.ModeSync, 2)
+	report.StartsReadOnly = true
+	env.expectRenewal("db/a", report, api.LeaseActionServe)
+	env.expireAndFence("db/a")
+	env.expireSessions("db/b")
+
+	env.MustApply(lease.SetMaintenance{Cluster: "db", Enabled: true, By: "anna", Reason: "repair"})
+	env.advanceTime(time.Hour)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, true, "in maintenance mode")
+
+	env.MustApply(lease.SetMaintenance{Cluster: "db", By: "anna", Reason: "repaired"})
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, false, "after maintenance mode")
+}
+
+// A forced bootstrap of the other Galera node requires that the former primary is still off.
+func TestFormerPrimaryOfAMultiPrimaryPairStaysOff(t *testing.T) {
+	env := newTestEnv(t, leaseSpec("db", "ab"))
+	paired := component(api.ComponentPaired, 10, "", "")
+	for _, member := range []string{"a", "b", "a"} {
+		env.expectVote(member, paired, "")
+	}
+	report := lease.MemberReport{Component: paired, Ready: true, Primary: true, StartsReadOnly: true}
+	env.MustApply(env.newUpdate("db/a", report))
+	env.expireAndFence("db/a")
+	env.expectVote("b", component(api.ComponentInactive, 15, "b1", ""), "")
+	must.Equal(t, env.State().Host("a").AwaitsPowerOn(), true)
+
+	env.advanceTime(time.Hour)
+	env.runDecisions(cluster.OutcomeConfirmed)
+	must.Equal(t, env.State().Host("a").Fenced, true)
+}
