@@ -52,6 +52,9 @@ type Options struct {
 	TTL     time.Duration // TTL is the lease TTL. Zero means 4 s.
 	// ClusterYAML holds additional keys of the cluster, such as "max_lag: 5, grace_period: 1s".
 	ClusterYAML string
+	// PowerOn is the cluster's power_on setting. Empty means "manual", so that only [Pair.Heal]
+	// powers hosts on.
+	PowerOn string
 	// WitnessConfig holds additional lines for witnessd.yaml, as in [lab.WitnessOptions].
 	WitnessConfig string
 	// WriteInterval is the pause between two writes to one member. Zero means 50 ms.

@@ -33,9 +33,7 @@ func RunLateRelease(t testing.TB, o Options) {
 	p.Lab.Heal(t, primary.Host)
 	p.waitForEvent(t, "primary-failed", failedAt) // Only the primary's own release causes this event.
 	primary.BMC.WaitOff(t, lab.DefaultTimeout, failedAt)
-	lab.WaitValue(t, lab.DefaultTimeout, "a write on the replica", func(context.Context) (bool, error) {
-		return true, p.Client.CheckAckedSince(failedAt, replica.Name)
-	})
+	p.waitForWrite(t, replica, failedAt)
 	must.Equal(t, must.Get(p.View(t.Context()))(t).Epoch, epoch+1, "the epoch after one failover")
 	primary.BMC.SetPowerDelay(t, 0)
 	p.Heal(t)
