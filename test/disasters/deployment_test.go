@@ -171,6 +171,7 @@ func (d *deployment) waitRedundant(t *testing.T) (primary *patroni.Member) {
 	t.Helper()
 	const what = "a primary with all its standbys"
 	must.NoError(t, lab.PollEvery(t.Context(), recoveryTimeout, pollEvery, what, func(ctx context.Context) (err error) {
+		d.cluster.RestartFailed(t)
 		primary, err = d.checkRedundant(ctx)
 		return err
 	}))

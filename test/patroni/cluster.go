@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -167,6 +168,24 @@ func (c *Cluster) Start(t testing.TB, members ...*Member) {
 			Env:  []string{"PATRONI_LOG_LEVEL=INFO"},
 			Argv: []string{"/usr/bin/python3", "/usr/bin/patroni", m.config},
 		})
+	}
+}
+
+// RestartFailed starts each Patroni again that has exited with an error on a running host. Debian's
+// systemd unit does the same with Restart=on-failure. Patroni 4.1.5 exits if its DCS does not
+// respond while it requests its first lease.
+func (c *Cluster) RestartFailed(t testing.TB) {
+	t.Helper()
+	for _, m := range c.Members {
+		if m.Host.IsDown() || m.patroni == nil || !m.patroni.Exited() {
+			continue
+		}
+		// A process that was killed by a simulated power loss has no exit code.
+		var exit *exec.ExitError
+		if errors.As(m.patroni.Err(), &exit) && exit.ExitCode() == 1 {
+			t.Logf("Restarting the Patroni of %s, which has exited with an error.", m.Name)
+			c.Start(t, m)
+		}
 	}
 }
 
