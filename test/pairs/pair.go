@@ -76,7 +76,8 @@ func Prepare(t testing.TB, o Options) *Pair {
 hosts:
 %sdevices:
 %sclusters:
-- {name: %s, kind: lease, ttl: %s, fence_window: 1s, power_on: %s, members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[6]d}], %s}
+- {name: %s, kind: lease, ttl: %s, fence_window: 1s, power_on: %s,
+   members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[6]d}], %s}
 `, hosts, devices, LeaseName, o.TTL, cmp.Or(o.PowerOn, "manual"), o.Port, o.ClusterYAML)
 	p.Witnesses.Apply(t, p.manifest)
 	p.Client = NewClient(t, o.Service, o.WriteInterval, p.Members)
