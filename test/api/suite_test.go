@@ -3,10 +3,12 @@
 package api
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -23,6 +25,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 )
 
@@ -35,7 +38,14 @@ clusters:
 - {name: held, kind: patroni, zone: db.example.org, members: [{name: a, host: db6}, {name: b, host: db7}]}
 - {name: ring, kind: corosync, members: [{name: a, host: db3, node_id: 1}, {name: b, host: db4, node_id: 2}]}
 - {name: job, kind: lease, fencing: none, ttl: 2s, members: [{name: a, host: db8}, {name: b, host: db9}]}
-plans: [{name: gated, clusters: [held], steps: [{id: gate, kind: approve, timeout: 2s}]}]
+- {name: moved, kind: lease, fencing: none, ttl: 10m, members: [{name: a, host: db10}, {name: b, host: db11}]}
+plans:
+- {name: gated, clusters: [held], steps: [{id: gate, kind: approve, timeout: 2s}]}
+- name: slow
+  clusters: [moved]
+  steps:
+  - {id: warm, kind: hook, cluster: moved, host: db10, command: warm, timeout: 1h}
+  - {id: settle, kind: wait, duration: 1s}
 `
 
 // knownValues returns values with which generated requests can succeed, such as the names of
@@ -84,6 +94,9 @@ func knownValues(t *testing.T) map[string][]string {
 		"problem.code":             {"refused"},
 		"lose":                     {"host:db1", "cluster:demo", "witness:w1"},
 		"read":                     {"/v1/status", "/v1/clusters/demo"},
+		"pause-cluster.cluster":    {"job"},
+		"resume-cluster.cluster":   {"job"},
+		"get-runbook.kind":         {alert.Kinds[0].ID},
 		"Traceparent":              {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
 		"request": {
 			string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: request})),
@@ -109,6 +122,65 @@ func (env *testEnv) writePatroniKeys(cluster string) {
 	hasNoLeader := clientv3.Compare(clientv3.CreateRevision(prefix+"leader"), "=", 0)
 	acquireLeaderKey := clientv3.OpPut(prefix+"leader", "a", lease)
 	must.Get(etcd.Txn(ctx).If(hasNoLeader).Then(acquireLeaderKey).Commit())(env.t)
+}
+
+// An exampleRequest is a valid request for an API operation. The conformance suite sends it as the
+// administrator, and checks the response like that of a generated request.
+type exampleRequest struct {
+	Operation, Path, Body string
+}
+
+// prepareExamples returns requests for the operations that succeed only in a state that random
+// requests rarely reach. It also creates that state: the plan "slow" waits for an agent, and member b
+// has replaced member a as the primary of the cluster "moved". config is the current configuration.
+func (env *testEnv) prepareExamples(config string) []exampleRequest {
+	env.t.Helper()
+	post := func(path, body string, response any) {
+		env.t.Helper()
+		status, text, err := env.adminClient().Call(env.t.Context(), "POST", env.firstWitnessURL(path), body, response)
+		if err != nil || status >= 300 {
+			env.t.Fatalf("POST %s failed with the response %d %s (%v)", path, status, text, err)
+		}
+	}
+	memberFields := func(member string) string {
+		return fmt.Sprintf(`"member":%q,"session":"session-of-%[1]s","report":{"ready":true}`, member)
+	}
+	acquire := func(member string) {
+		env.t.Helper()
+		lab.Wait(env.t, lab.DefaultTimeout, "member "+member+" holds the lease", func(context.Context) error {
+			var lease api.LeaseBody
+			post("/v1/leases/moved/acquire", "{"+memberFields(member)+"}", &lease)
+			if lease.Holder != member {
+				return fmt.Errorf("the response is %+v", lease)
+			}
+			return nil
+		})
+	}
+
+	acquire("a")
+	var started api.ExecutionBody
+	post("/v1/plans/slow/executions", `{"reason":"a test"}`, &started)
+	id := started.Execution.ID
+	lab.Wait(env.t, lab.DefaultTimeout, "the agent has a task", func(context.Context) error {
+		var list api.TasksBody
+		url := env.firstWitnessURL("/v1/clusters/moved/tasks?host=db10")
+		if err := env.adminClient().CallOK(env.t.Context(), "GET", url, "", &list); err != nil || len(list.Tasks) > 0 {
+			return err
+		}
+		return errors.New("the list of tasks is empty")
+	})
+	post("/v1/leases/moved/release", "{"+memberFields("a")+`,"leave":true}`, nil)
+	acquire("b")
+
+	execution := fmt.Sprint("/v1/executions/", id)
+	return []exampleRequest{
+		{"pause-execution", execution + "/pause", `{"reason":"a test"}`},
+		{"resume-execution", execution + "/resume", `{"reason":"a test"}`},
+		{"end-task", fmt.Sprintf("/v1/clusters/moved/tasks/%d/warm", id), `{"host":"db10","ok":true,"text":"done"}`},
+		{"renew", "/v1/leases/moved/renew", "{" + memberFields("b") + "}"},
+		{"start-failback", execution + "/failback", `{"dry_run":true}`},
+		{"put-config", "/v1/config", config},
+	}
 }
 
 // unreachableOperations are the API operations that cannot succeed in this test. These witnesses
@@ -142,7 +214,7 @@ func TestOpenAPIConformance(t *testing.T) {
 	t.Parallel()
 	program := strings.TrimSpace(runToolScript(t, `go build -buildvcs=false -o bin/ ./suite; echo "$PWD/bin/suite"`))
 	env := newTestEnv(t, "access: {rate_limit: 100000}", "timing: {heartbeat: 2s}")
-	env.addHosts(numberedNames("db", 9)...)
+	env.addHosts(numberedNames("db", 11)...)
 	env.applyManifest(suiteConfig)
 	env.addTwoPersonHosts("pay")
 	env.writePatroniKeys("held")
@@ -161,10 +233,13 @@ func TestOpenAPIConformance(t *testing.T) {
 	if seed == "" {
 		seed = fmt.Sprint(time.Now().UnixNano())
 	}
+	configJSON := string(must.Get(json.Marshal(config.Config))(t))
 	plan := map[string]any{
-		"tokens": tokens, "known": knownValues(t),
-		"seed":   must.Get(strconv.ParseUint(seed, 10, 64))(t),
-		"config": string(must.Get(json.Marshal(config.Config))(t)),
+		"tokens":   tokens,
+		"known":    knownValues(t),
+		"seed":     must.Get(strconv.ParseUint(seed, 10, 64))(t),
+		"config":   configJSON,
+		"examples": env.prepareExamples(configJSON),
 	}
 	runSuite := func(description string, requests, atATime int, at ...*lab.Node) (string, error) {
 		var urls []string
@@ -199,9 +274,10 @@ func TestOpenAPIConformance(t *testing.T) {
 		requirePass(runSuite(description, requests, 12, env.Nodes...)), -1,
 	) {
 		if isFullRun() && !slices.Contains(unreachableOperations, m[1]) {
-			t.Errorf("%s was never reached: see known", m[1])
+			t.Errorf("no request for the operation %s succeeded. Extend knownValues or prepareExamples", m[1])
 		}
 	}
+	delete(plan, "examples") // The state that the examples need no longer exists.
 
 	// As a negative control, the suite must find errors in a falsified document: a status, a field,
 	// a role, and the definition of a valid request.

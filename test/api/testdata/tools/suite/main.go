@@ -32,6 +32,12 @@ type plan struct {
 	Known       map[string][]any  // values that are worth a try, by "operation.name" or by name
 	Config      string            // what is declared again after a change
 	NoMajority  bool
+	Examples    []example // These are sent in order, before the generated requests.
+}
+
+// An example is a valid JSON request for an operation that succeeds only in a particular state.
+type example struct {
+	Operation, Path, Body string
 }
 
 type operation struct {
@@ -79,6 +85,9 @@ func main() {
 		s.counts[role] = map[string]int{}
 	}
 	began := time.Now()
+	for _, e := range s.Examples {
+		s.sendExample(e)
+	}
 	var next atomic.Int64
 	var all sync.WaitGroup
 	for range s.AtATime {
@@ -105,20 +114,42 @@ func main() {
 	os.Exit(min(len(s.faults), 1))
 }
 
-// try makes one request, and judges its answer.
+// sendExample sends an example as the administrator until it succeeds, because an earlier example
+// may still be taking effect. It records a fault if the example never succeeds.
+func (s *suite) sendExample(e example) {
+	op := s.ops[slices.IndexFunc(s.ops, func(op *operation) bool { return op.OperationID == e.Operation })]
+	header := http.Header{"Content-Type": {"application/json"}}
+	r := &request{method: op.method, path: e.Path, body: e.Body, header: header}
+	var response []byte
+	for range 100 {
+		if response = s.check(op, s.URLs[0], "admin", r); s.passed[e.Operation] {
+			return
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+	s.faults[fmt.Sprintf("the example for %s did not succeed: %.500s", e.Operation, response)]++
+}
+
+// try generates one request and checks its response.
 func (s *suite) try(m *maker, role string) {
 	for m.op == nil || m.Int64N(m.op.size.Load()+1) > 4<<10 { // long answers take long to check, and are asked for less often
 		m.op = pick(m, s.ops)
 	}
 	r := m.request()
-	res, body, err := s.send(pick(m, s.URLs), role, r)
+	s.check(m.op, pick(m, s.URLs), role, r)
+}
+
+// check sends a request, records its result and any fault, and returns the body of the response.
+func (s *suite) check(op *operation, url, role string, r *request) []byte {
+	res, body, err := s.send(url, role, r)
 	status := "unanswered"
 	if err == nil {
-		status, err = fmt.Sprint(res.StatusCode), s.judge(m.op, role, r, res, body)
+		status, err = fmt.Sprint(res.StatusCode), s.judge(op, role, r, res, body)
 	}
-	if status == "200" && m.op.method != "GET" && m.op.path == "/v1/config" && strings.Contains(string(body), `"applied":true`) {
+	writesConfig := op.method != "GET" && op.path == "/v1/config"
+	if status == "200" && writesConfig && strings.Contains(string(body), `"applied":true`) {
 		again := &request{method: "PUT", path: "/v1/config", body: s.Config, header: http.Header{"Content-Type": {"application/yaml"}}}
-		_, _, _ = s.send(s.URLs[0], "admin", again) // if not, operations have no success
+		_, _, _ = s.send(s.URLs[0], "admin", again) // If this fails, the report lists operations without a success.
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,17 +158,18 @@ func (s *suite) try(m *maker, role string) {
 		s.counts[role]["broken"]++
 	}
 	if status[0] == '2' {
-		s.passed[m.op.OperationID] = true
-		m.op.size.Store(int64(len(body)))
-		s.learn(m.op, res, body)
+		s.passed[op.OperationID] = true
+		op.size.Store(int64(len(body)))
+		s.learn(op, res, body)
 	}
 	if err != nil {
 		what, _, _ := strings.Cut(err.Error(), "\n")
-		what = fmt.Sprintf("%s %s: %.200s", m.op.OperationID, status, what)
+		what = fmt.Sprintf("%s %s: %.200s", op.OperationID, status, what)
 		if s.faults[what]++; s.faults[what] == 1 && len(s.faults) <= 50 {
 			fmt.Printf("%s\n  as %s: %s %.300s %.300v %.500s\n  answered: %.500s\n", what, role, r.method, r.target(), r.header, r.body, body)
 		}
 	}
+	return body
 }
 
 func (s *suite) send(url, role string, r *request) (*http.Response, []byte, error) {
