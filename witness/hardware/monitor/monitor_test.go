@@ -228,6 +228,7 @@ func TestFormerReaderStopsBeforeTheNextOneStarts(t *testing.T) {
 			tc.reportDevices(name, true)
 			time.Sleep(2 * time.Second)
 		}
+		synctest.Wait()
 		must.Equal(t, tc.started["bmc1"]+tc.started["bmc2"]+tc.started["bmc3"] > 2, true, "no reader has changed")
 		time.Sleep(2 * time.Minute)
 		tc.expectPower("ok unknown")
