@@ -124,38 +124,3 @@ func findChildPID(parent int, name string) int {
 	}
 	return 0
 }
-
-// createCgroup creates a cgroup and returns its directory. It uses cgroup v1 if the controller is
-// mounted as v1, and cgroup v2 otherwise. When the test ends, the processes in the cgroup are
-// killed and the cgroup is removed.
-func createCgroup(t *testing.T, controller string) (dir string, v1 bool) {
-	for line := range strings.Lines(lab.ReadFile(t, "/proc/mounts")) {
-		if fields := strings.Fields(line); fields[2] == "cgroup" &&
-			strings.Contains(fields[3]+",", ","+controller+",") {
-			dir, v1 = fields[1], true
-		} else if fields[2] == "cgroup2" && !v1 {
-			dir = fields[1]
-		}
-	}
-	dir = must.Get(os.MkdirTemp(dir, "quorate-test-"))(t)
-	t.Cleanup(func() {
-		_ = os.WriteFile(dir+"/freezer.state", []byte("THAWED"), 0)
-		_ = os.WriteFile(dir+"/cpu.cfs_quota_us", []byte("-1"), 0)
-		_ = os.WriteFile(dir+"/cpu.max", []byte("max"), 0)
-		must.NoError(t,
-			lab.Poll(context.Background(), lab.DefaultTimeout, "an empty cgroup", func(context.Context) error {
-				for _, pid := range strings.Fields(lab.ReadFile(t, dir, "cgroup.procs")) {
-					_ = syscall.Kill(must.Get(strconv.Atoi(pid))(t), syscall.SIGKILL)
-				}
-				return os.Remove(dir)
-			}))
-	})
-	return dir, v1
-}
-
-// writeCgroupFile writes each value to a control file of the cgroup, in a separate write.
-func writeCgroupFile(t *testing.T, dir, file string, values ...any) {
-	for _, v := range values {
-		must.NoError(t, os.WriteFile(filepath.Join(dir, file), fmt.Append(nil, v), 0))
-	}
-}

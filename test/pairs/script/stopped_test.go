@@ -45,31 +45,26 @@ func (v faultTarget) sendSignal(s syscall.Signal, pids ...int) {
 // cgroup v2, in which SIGKILL still works. Otherwise cgroup v1 is used if it is available, and
 // there no signal has any effect.
 func (v faultTarget) freezeProcesses(controller string, pids ...any) {
-	dir, v1 := createCgroup(v.T, controller)
-	writeCgroupFile(v.T, dir, "cgroup.procs", pids...)
-	if v1 {
-		writeCgroupFile(v.T, dir, "freezer.state", "FROZEN")
+	group := lab.NewCgroup(v.T, controller)
+	group.Write(v.T, "cgroup.procs", pids...)
+	if group.IsV1 {
+		group.Write(v.T, "freezer.state", "FROZEN")
 	} else {
-		writeCgroupFile(v.T, dir, "cgroup.freeze", 1)
+		group.Write(v.T, "cgroup.freeze", 1)
 	}
 }
 
 // starveAgent limits the agent to a thousandth of a CPU core, which it has to share with a busy
 // loop.
 func (v faultTarget) starveAgent() {
-	dir, v1 := createCgroup(v.T, "cpu")
-	if v1 {
-		writeCgroupFile(v.T, dir, "cpu.cfs_period_us", 1000000)
-		writeCgroupFile(v.T, dir, "cpu.cfs_quota_us", 1000)
-	} else {
-		writeCgroupFile(v.T, dir, "cpu.max", "1000 1000000")
-	}
+	group := lab.NewCgroup(v.T, "cpu")
+	group.LimitCPU(v.T, time.Millisecond, time.Second)
 	// Use normal scheduling, as on a host that does not allow real-time priorities.
 	for _, thread := range must.Get(os.ReadDir(fmt.Sprintf("/proc/%d/task", v.agent)))(v.T) {
 		_ = unix.SchedSetAttr(must.Get(strconv.Atoi(thread.Name()))(v.T), &unix.SchedAttr{Policy: unix.SCHED_NORMAL}, 0)
 	}
 	loop := v.host.MustStart(v.T, lab.Command{Argv: []string{"sh", "-c", "while :; do :; done"}})
-	writeCgroupFile(v.T, dir, "cgroup.procs", loop.PID, v.agent)
+	group.Write(v.T, "cgroup.procs", loop.PID, v.agent)
 }
 
 // agentFault is a way to keep an agent from doing its work. The name also selects the setup: it
