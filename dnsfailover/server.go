@@ -47,6 +47,8 @@ type Config struct {
 	Transfer TransferConfig
 	// Updates configures which clients may write records.
 	Updates UpdateConfig
+	// Handshakes schedules the TLS handshakes on TLSAddrs. It may be nil.
+	Handshakes *connlimit.HandshakeScheduler
 	// OnDenied is called for refused updates and transfers, and for invalid signatures. The
 	// argument who is the name of a TSIG key, or "", and from is the client's address.
 	OnDenied func(who, reason, from string)
@@ -146,6 +148,7 @@ func NewServer(cfg Config) (*Server, error) {
 		ready:           make(chan struct{}),
 		connLimiter:     connlimit.Limiter{MaxUnauthenticated: cfg.MaxTCPConns, MaxAuthenticated: cfg.MaxTCPConns},
 	}
+	s.connLimiter.Handshakes = cfg.Handshakes
 	s.metrics, s.counters, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.QuorumContactAge)
 	if err != nil {
 		return nil, fmt.Errorf("cannot register the DNS server metrics: %w", err)
@@ -199,7 +202,8 @@ func (s *Server) Run(ctx context.Context) error {
 		s.servePair(ctx, group, p)
 	}
 	for _, l := range secure {
-		group.Go(func() error { return s.serveTCP(ctx, tls.NewListener(l, s.cfg.TLS), transportTLS) })
+		listener := tls.NewListener(s.connLimiter.ScheduleHandshakes(l), s.cfg.TLS)
+		group.Go(func() error { return s.serveTCP(ctx, listener, transportTLS) })
 	}
 	group.Go(func() error {
 		<-ctx.Done()

@@ -15,6 +15,8 @@
 //
 // An owner can have a quota, which is measured in shares. Each share allows [ConnsPerShare]
 // connections and [BytesPerShare] bytes.
+//
+// The ports of one process share the CPU time for TLS handshakes through a [HandshakeScheduler].
 package connlimit
 
 import (
@@ -46,9 +48,9 @@ type Limiter struct {
 	// MaxAuthenticated is the size of the pool of authenticated connections. The default is 4096.
 	MaxAuthenticated int
 
-	// OnReject is called for each connection that is evicted or is denied memory. remote is its
-	// ip:port, and group is its owner or its network. OnReject is called with the lock held, and
-	// must not block. It may be nil.
+	// OnReject is called for each connection that is evicted, is denied memory, or gets no turn for
+	// its TLS handshake. remote is its ip:port, and group is its owner or its network. OnReject is
+	// called with the lock held, and must not block. It may be nil.
 	OnReject func(remote, group, reason string)
 
 	// IsConfiguredAddr reports whether an address appears in the configuration, which makes it
@@ -60,6 +62,10 @@ type Limiter struct {
 	// nil.
 	RequiresAuth func() bool
 
+	// Handshakes is the scheduler that [Limiter.ScheduleHandshake] uses. If it is nil, TLS
+	// handshakes never wait.
+	Handshakes *HandshakeScheduler
+
 	// excessBytes is the memory that connections hold beyond BaseBytesPerConn, by class of client.
 	excessBytes struct{ unauthenticated, withQuota, withoutQuota int }
 
@@ -67,8 +73,8 @@ type Limiter struct {
 	unauthenticated   connPool
 	familiarPool      connPool // These connections are unauthenticated, but come from familiar addresses.
 	authenticated     connPool
-	byRemote          map[string]*Conn    // The key is ip:port.
-	familiarAddrs     map[netip.Addr]bool // A client has authenticated from each of these addresses.
+	byRemote          map[string]*Conn      // The key is ip:port.
+	familiarAddrs     map[netip.Addr]string // The value is the last owner that authenticated from the address.
 	admitted, evicted uint64
 }
 
@@ -84,6 +90,8 @@ type Conn struct {
 	hasOwner  bool
 	shares    int // shares is the quota of the owner, or 0 if the owner has none.
 	heldBytes int
+	// released is closed when the connection is released or evicted. It is nil until needed.
+	released chan struct{}
 }
 
 // connPool holds the connections of one class. It groups them by client, and each group is in order
@@ -100,12 +108,13 @@ type connPool struct {
 func (l *Limiter) Admit(remote net.Addr, evict func()) *Conn {
 	l.mu.Lock()
 	if l.byRemote == nil {
-		l.byRemote, l.familiarAddrs = map[string]*Conn{}, map[netip.Addr]bool{}
+		l.byRemote, l.familiarAddrs = map[string]*Conn{}, map[netip.Addr]string{}
 	}
 	l.admitted++
 	c := &Conn{limiter: l, remote: remote.String(), sequence: l.admitted, evict: evict}
 	l.byRemote[c.remote] = c
-	if addr := parseRemoteIP(c.remote); l.familiarAddrs[addr] || l.IsConfiguredAddr != nil && l.IsConfiguredAddr(addr) {
+	addr := parseRemoteIP(c.remote)
+	if _, isFamiliar := l.familiarAddrs[addr]; isFamiliar || l.isConfigured(addr) {
 		c.moveToPool(&l.familiarPool, addr.String())
 	} else {
 		c.moveToPool(&l.unauthenticated, networkOf(addr))
@@ -120,6 +129,10 @@ func (l *Limiter) Admit(remote net.Addr, evict func()) *Conn {
 	}
 	l.unlockAndEvict(victim)
 	return c
+}
+
+func (l *Limiter) isConfigured(addr netip.Addr) bool {
+	return l.IsConfiguredAddr != nil && l.IsConfiguredAddr(addr)
 }
 
 // unauthenticatedLimit returns how many unauthenticated connections all unfamiliar addresses may
@@ -150,7 +163,7 @@ func (l *Limiter) IdentifyWithShares(remote, owner string, shares int) {
 	if c := l.byRemote[remote]; c != nil && c.acceptsOwner(owner) {
 		addr := parseRemoteIP(remote)
 		if len(l.familiarAddrs) < maxFamiliarAddrs {
-			l.familiarAddrs[addr] = true
+			l.familiarAddrs[addr] = owner
 		}
 		// Leave the old pool first, because the memory accounting depends on the shares.
 		c.moveToPool(nil, "")
@@ -219,6 +232,10 @@ func (c *Conn) Release() {
 // connection has taken over that address. The caller holds the limiter's lock.
 func (c *Conn) releaseLocked() {
 	c.moveToPool(nil, "")
+	if c.released != nil {
+		close(c.released)
+		c.released = nil
+	}
 	if c.limiter.byRemote[c.remote] == c {
 		delete(c.limiter.byRemote, c.remote)
 	}

@@ -26,7 +26,7 @@ type badTenant struct {
 	ip, prefix              string
 	tenantTLS, anonymousTLS *tls.Config
 	rpc                     *grpc.ClientConn
-	slowdown                time.Duration // slowdown is the factor by which all request rates are reduced.
+	rateFactor              float64 // rateFactor multiplies all request rates.
 	workers                 *sync.WaitGroup
 	rejections              *atomic.Int64 // rejections counts the refused requests and closed connections.
 }
@@ -76,6 +76,16 @@ var tenantAttacks = []struct {
 			strings.Repeat(" ", 500<<10)
 		h.repeatAtRate(20, func(n int) error { return h.holdConnection(n, "2379", h.anonymousTLS, unfinished, true) })
 	}},
+	{"handshakes", func(h badTenant) {
+		for _, port := range []string{"2379", "8080", "7400"} {
+			h.repeatAtRate(50, func(n int) error { return h.holdConnection(n+250, port, h.anonymousTLS, "GET /", true) })
+		}
+	}},
+	{"addresses", func(h badTenant) {
+		h.repeatAtRate(100, func(n int) error {
+			return h.holdConnection(n+250, "2379", h.tenantTLS, h.rangeAllRequest(), true)
+		})
+	}},
 	{"requests", func(h badTenant) {
 		h.repeatAtRate(1000, func(int) error {
 			_, err := pb.NewKVClient(h.rpc).Range(h.ctx, &pb.RangeRequest{Key: []byte(h.prefix)})
@@ -115,15 +125,16 @@ func (h badTenant) start(do func(badTenant)) (err error) {
 	return err
 }
 
-// repeatAtRate calls do in the background, rate times per second divided by the slowdown, until the
-// context ends or 120*rate calls have started. It does not wait for a call before it starts the
-// next one. Each error counts as a rejection.
+// repeatAtRate calls do in the background, rate*rateFactor times per second, until the context ends
+// or the calls of two minutes have started. It does not wait for a call before it starts the next
+// one. Each error counts as a rejection.
 func (h badTenant) repeatAtRate(rate int, do func(n int) error) {
+	interval := time.Duration(float64(time.Second) / (float64(rate) * h.rateFactor))
 	// Concurrency is limited, because this process has only so many file descriptors.
 	inFlight := make(chan struct{}, 1000)
 	h.workers.Go(func() {
-		for n, began := 0, time.Now(); n < 120*rate && h.ctx.Err() == nil; n++ {
-			time.Sleep(time.Until(began.Add(h.slowdown * time.Duration(n) * time.Second / time.Duration(rate))))
+		for n, began := 0, time.Now(); n < int(2*time.Minute/interval) && h.ctx.Err() == nil; n++ {
+			time.Sleep(time.Until(began.Add(time.Duration(n) * interval)))
 			inFlight <- struct{}{}
 			h.workers.Go(func() {
 				defer func() { <-inFlight }()

@@ -3,10 +3,12 @@
 package security
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,7 +30,8 @@ import (
 // compared with a run without an attack.
 func TestTenantsDoNotAffectFailover(t *testing.T) {
 	if !lab.IsFullRun() {
-		runWithBadTenants(t, 2, 15*time.Second, "all")
+		// The attackers share the CPU cores with the witnesses, so their rates are reduced.
+		runWithBadTenants(t, tenantScenario{pairs: 2, ttl: 15 * time.Second, attack: "all", rateFactor: 0.25})
 		return
 	}
 	for _, attack := range tenantAttacks {
@@ -36,7 +39,8 @@ func TestTenantsDoNotAffectFailover(t *testing.T) {
 			var outage, longest, memory [2]float64
 			for i, name := range []string{"none", attack.name} {
 				t.Run(name, func(t *testing.T) {
-					outage[i], longest[i], memory[i] = runWithBadTenants(t, 20, 6*time.Second, name)
+					scenario := tenantScenario{pairs: 20, ttl: 6 * time.Second, attack: name}
+					outage[i], longest[i], memory[i] = runWithBadTenants(t, scenario)
 				})
 			}
 			publish := func(what, unit string, v [2]float64) {
@@ -59,30 +63,61 @@ func TestTenantsDoNotAffectFailover(t *testing.T) {
 	}
 }
 
+// tenantScenario describes the databases, the witnesses and the attack of one test.
+type tenantScenario struct {
+	// pairs is the number of database pairs whose primary reconnects for each Patroni loop. As many
+	// other pairs keep their connections.
+	pairs int
+	// ttl is the lease TTL of the database members.
+	ttl time.Duration
+	// attack is a name from tenantAttacks, "all" or "none".
+	attack string
+	// rateFactor multiplies the request rates of the attack. The default is 1.
+	rateFactor float64
+	// cpuFactor limits the CPU time of each witness to this multiple of what the busiest witness
+	// used before the attack. The value 0 means no limit.
+	cpuFactor float64
+}
+
+// tenantRun is a running scenario.
+type tenantRun struct {
+	*accessFixture
+	// pairs starts with the pairs whose primary keeps reconnecting.
+	pairs           []*databasePair
+	rejections      map[string]*atomic.Int64 // The key is the name of an attack.
+	electionsBefore int
+}
+
 // databasePair is a simulated Patroni cluster of two members, of which the first starts as the
 // primary.
 type databasePair struct {
-	members    [2]*fakepatroni.Member
-	kill       [2]context.CancelFunc
+	members [2]*fakepatroni.Member
+	kill    [2]context.CancelFunc
+	// stopLoop stops the Patroni loop of a member, whose ports still respond to probes.
+	stopLoop   [2]context.CancelFunc
 	poweredOff [2]atomic.Bool
 	// killAfterLoop makes the primary die at the end of its next Patroni loop.
 	killAfterLoop atomic.Bool
 	killedAt      atomic.Int64 // killedAt is in Unix nanoseconds.
 }
 
-// runWithBadTenants runs n pairs that keep reconnecting and n pairs that fail over, during the
-// named attack, which may also be "all" or "none". It returns the median and the longest time from
-// the death of a primary to its successor in seconds, and the peak memory of any witness in MiB.
-func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string) (median, longest, memory float64) {
+// startScenario starts the witnesses, the databases and the attack, which run until the test ends.
+func startScenario(t *testing.T, scenario tenantScenario) *tenantRun {
 	r := newAccessFixture(t, false, "fencing: {allow_local: true}\n")
-	ctx, cancel := context.WithCancel(t.Context())
-	var workers sync.WaitGroup
-	defer workers.Wait()
-	defer cancel()
-	pairs := r.startPairs(ctx, &workers, 2*n, ttl)
+	ctx := t.Context()
+	workers := new(sync.WaitGroup)
+	t.Cleanup(workers.Wait)
+	pairs := r.startPairs(ctx, workers, 2*scenario.pairs, scenario.ttl)
+	for _, p := range pairs[:scenario.pairs] {
+		p.members[0].ReconnectEachLoop.Store(true)
+	}
+	if scenario.cpuFactor > 0 {
+		r.limitCPU(scenario.cpuFactor)
+	}
+	electionsBefore := r.countInLogs(electedMessage)
 	rejections := map[string]*atomic.Int64{}
 	for _, attack := range tenantAttacks {
-		if attackName != attack.name && attackName != "all" {
+		if scenario.attack != attack.name && scenario.attack != "all" {
 			continue
 		}
 		rejections[attack.name] = new(atomic.Int64)
@@ -93,19 +128,22 @@ func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string
 				prefix:       "/service/" + attack.name + "/",
 				tenantTLS:    r.callerWithCert(attack.name).tls,
 				anonymousTLS: r.newCaller().tls,
-				slowdown:     1,
-				workers:      &workers,
+				rateFactor:   cmp.Or(scenario.rateFactor, 1),
+				workers:      workers,
 				rejections:   rejections[attack.name],
-			}
-			if attackName == "all" {
-				tenant.slowdown = 4 // The attackers share the CPU cores with the witnesses.
 			}
 			must.NoError(t, tenant.start(attack.do))
 		}
 	}
-	for _, p := range pairs[:n] {
-		p.members[0].ReconnectEachLoop.Store(true)
-	}
+	return &tenantRun{accessFixture: r, pairs: pairs, rejections: rejections, electionsBefore: electionsBefore}
+}
+
+// runWithBadTenants runs a scenario in which the primaries that keep their connections die. It
+// returns the median and the longest time from the death of a primary to its successor in seconds,
+// and the peak memory of any witness in MiB.
+func runWithBadTenants(t *testing.T, scenario tenantScenario) (median, longest, memory float64) {
+	r := startScenario(t, scenario)
+	n, pairs := scenario.pairs, r.pairs
 	time.Sleep(5 * time.Second) // Give the attack time to use up its resources.
 	for _, p := range pairs[n:] {
 		p.killAfterLoop.Store(true)
@@ -117,7 +155,7 @@ func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string
 		})
 		outages = append(outages, time.Duration(p.members[1].PrimarySince.Load()-p.killedAt.Load()).Seconds())
 	}
-	for name, count := range rejections {
+	for name, count := range r.rejections {
 		lab.WaitFor(r.t, lab.DefaultTimeout, name+" to meet a limit", func() bool { return count.Load() > 0 })
 	}
 	for i, p := range pairs {
@@ -132,9 +170,48 @@ func runWithBadTenants(t *testing.T, n int, ttl time.Duration, attackName string
 			}
 		}
 	}
+	r.checkNoElection()
 
 	slices.Sort(outages)
 	return outages[n/2], outages[n-1], r.MaxMemoryMiB(t, "VmHWM")
+}
+
+const electedMessage = "this witness is now the Raft leader"
+
+// checkNoElection fails the test if a Raft leader has been elected since the attack began.
+func (r *tenantRun) checkNoElection() {
+	if elections := r.countInLogs(electedMessage) - r.electionsBefore; elections > 0 {
+		r.t.Errorf("the witnesses elected a new Raft leader %d times", elections)
+	}
+}
+
+// countInLogs returns how often the text occurs in the logs of all witnesses.
+func (r *accessFixture) countInLogs(text string) (count int) {
+	for _, n := range r.Nodes {
+		count += strings.Count(lab.ReadFile(r.t, n.LogPath), text)
+	}
+	return count
+}
+
+// limitCPU measures the CPU use of the busiest witness, and limits each witness to a multiple of it.
+// The limit is thus independent of the speed of the machine.
+func (r *accessFixture) limitCPU(factor float64) {
+	const (
+		measurement = 5 * time.Second
+		period      = 100 * time.Millisecond // Docker, Kubernetes and systemd use this period by default.
+	)
+	before := lab.Map(r.Nodes, func(n *lab.Node) float64 { return n.CPUSeconds(r.t) })
+	time.Sleep(measurement)
+	var cores float64
+	for i, n := range r.Nodes {
+		cores = max(cores, (n.CPUSeconds(r.t)-before[i])/measurement.Seconds())
+	}
+	r.t.Logf("the busiest witness used %.3f CPU cores, and each witness is limited to %.3f", cores, factor*cores)
+	for _, n := range r.Nodes {
+		group := lab.NewCgroup(r.t, "cpu")
+		group.LimitCPU(r.t, time.Duration(factor*cores*float64(period)), period)
+		group.Write(r.t, "cgroup.procs", n.PID)
+	}
 }
 
 // startPairs configures and starts n database pairs with simulated BMCs, and waits until each has a
@@ -227,7 +304,9 @@ func (r *accessFixture) startPairs(
 		for _, p := range pairs {
 			member := p.members[j]
 			must.NoError(r.t, fakepatroni.ServeProbes(memberCtxs[member], member.Address, member.Port))
-			workers.Go(func() { member.Run(memberCtxs[member]) })
+			var loopCtx context.Context
+			loopCtx, p.stopLoop[j] = context.WithCancel(memberCtxs[member])
+			workers.Go(func() { member.Run(loopCtx) })
 			time.Sleep(time.Second / time.Duration(n)) // Spread the loops of the members over time.
 		}
 		for _, p := range pairs {

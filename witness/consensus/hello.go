@@ -49,6 +49,8 @@ type helloMessage struct {
 	RTT map[string]time.Duration `json:"-"` // See helloPacket.
 	// Stall is the longest recent period in which the sender got no CPU time. See Node.recordStall.
 	Stall time.Duration `json:"stall,omitempty"`
+	// Starved is set while the sender is starved of CPU time. See starvationDetector.
+	Starved bool `json:"starved,omitempty"`
 	// RequestedTerm is the sender's value of Node.requestedTerm.
 	RequestedTerm uint64 `json:"requested_term,omitempty"`
 
@@ -71,6 +73,7 @@ func (n *Node) ownHello(to string) helloMessage {
 		Digest:        state.Digest(),
 		RTT:           n.rtts.shortestByPeer(),
 		Stall:         n.stalls.longest(),
+		Starved:       n.starvation.isStarved(),
 		RequestedTerm: n.requestedTerm.Load(),
 		QuorumGap:     n.lastQuorumGap(),
 		Impaired:      n.ownImpairment(),

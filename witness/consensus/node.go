@@ -69,6 +69,7 @@ type Node struct {
 	raftEnded   chan struct{} // raftEnded is closed when all goroutines of Raft have stopped.
 	raftConfig  raftConfig
 	stalls      stallHistory // stalls holds the recent periods in which this process got no CPU time.
+	starvation  starvationDetector
 	shortestTTL atomic.Pointer[cachedTTL]
 	// leadership is set from the election on, so it may not be active yet.
 	leadership   atomic.Pointer[leadership]

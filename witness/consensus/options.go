@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -49,6 +50,8 @@ type Options struct {
 	// certificates can be renewed. Every certificate must name its witness in the way that package
 	// pki does. If TLS is nil, peers are not authenticated.
 	TLS func() *tls.Config
+	// Handshakes schedules the TLS handshakes of incoming connections. It may be nil.
+	Handshakes *connlimit.HandshakeScheduler
 	// OnConnRejected is called for every rejected connection, with the port "peer" or "gossip". It
 	// must return quickly. The default logs a warning.
 	OnConnRejected func(port string, remote net.Addr, err error)

@@ -58,9 +58,11 @@ func (h *stallHistory) longest() time.Duration {
 	return 0
 }
 
-// recordStall records that a timer of this process was late. It ignores a delay that the configured
-// timeout allows for, and a pause that even the longest timeout would not have covered.
+// recordStall records that a timer of this process was late. The timeouts are not lengthened for a
+// delay that the configured timeout allows for, or for a pause that even the longest timeout would
+// not have covered.
 func (n *Node) recordStall(length time.Duration) {
+	n.checkStarvation(length)
 	configured := n.opts.HeartbeatTimeout
 	if stallMargin*length > configured && length < maxTimeoutFactor*configured {
 		n.stalls.add(length)

@@ -61,6 +61,8 @@ type peerInfo struct {
 
 	hellos helloCache
 	stall  time.Duration // stall is the longest recent stall in the peer's last hello.
+	// isStarved is set if the peer reported in its last hello that it is starved of CPU time.
+	isStarved bool
 
 	hadQuorum bool // hadQuorum is set if this witness had contact with a quorum at the peer's last hello.
 }
@@ -186,6 +188,7 @@ func (b *peerTable) recordHello(name, addr string, hello helloMessage, ownIndex 
 	p.level = hello.FeatureLevel
 	p.rtt = hello.RTT
 	p.stall = hello.Stall
+	p.isStarved = hello.Starved
 	p.quorumGap = hello.QuorumGap
 	p.trustIndex = hello.TrustIndex
 	p.impaired = hello.Impaired

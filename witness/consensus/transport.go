@@ -127,6 +127,7 @@ func newTransport(ln net.Listener, o *Options) *transport {
 		checkTrusted:  func(string, *x509.Certificate) error { return nil },
 		haltReason:    func() *health.Impairment { return nil },
 	}
+	p.limiter.Handshakes = o.Handshakes
 	if p.dialer == nil {
 		var d net.Dialer
 		p.dialer = func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }
@@ -320,7 +321,7 @@ func (p *transport) acceptHandshake(c *trackedConn) (net.Conn, byte, handshake, 
 		// A client certificate is required whatever the configuration says, because it is the only
 		// proof that a peer is a witness.
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
-		tc := tls.Server(c, cfg)
+		tc := tls.Server(p.limiter.ScheduleHandshake(c), cfg)
 		if err := tc.Handshake(); err != nil {
 			return nil, 0, handshake{}, fmt.Errorf("the TLS handshake failed: %w", err)
 		}

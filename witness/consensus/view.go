@@ -25,7 +25,8 @@ func (n *Node) IsStale() bool { return n.ContactAge() > 2*n.opts.ElectionTimeout
 // what this node knows about the time, the quorum and the other witnesses.
 func (n *Node) View() witness.View {
 	view := witness.View{State: n.State(), Presence: host.Presence{Now: n.Now(), Alive: []string{n.Name()}}}
-	if leader, _ := n.Leader(); leader == "" || n.IsStale() {
+	leader, _ := n.Leader()
+	if leader == "" || n.IsStale() {
 		// The value is at least 1 ns, because 0 means that there is a quorum.
 		view.NoQuorumFor = max(n.ContactAge(), 1)
 	}
@@ -45,6 +46,12 @@ func (n *Node) View() witness.View {
 		}
 		if n.isUnresponsive(peer.Name) {
 			view.Unresponsive = append(view.Unresponsive, peer.Name)
+		}
+	}
+	for _, name := range view.Alive {
+		if n.isStarved(name) {
+			view.Starvation.Witnesses = append(view.Starvation.Witnesses, name)
+			view.Starvation.IncludesLeader = view.Starvation.IncludesLeader || name == leader
 		}
 	}
 	if measured := n.detection.Load(); measured != nil {

@@ -99,7 +99,7 @@ var gpioLines = hw.Root("/").GPIOLines()
 func (p *components) open() error {
 	p.rejected = rejected.New(p.registry)
 	p.connLimiters = map[string]*connlimit.Limiter{}
-	node, err := openNode(p.cfg, p.rejected.RecordConn, p.log, p.registry)
+	node, err := openNode(p.cfg, p.rejected.RecordConn, &p.handshakes, p.log, p.registry)
 	if err != nil {
 		return err
 	}

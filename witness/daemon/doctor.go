@@ -33,7 +33,7 @@ func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
 		Hardware:     c.Hardware,
 		Running:      doctor.IsWitnessRunning(ctx, c.Name, c.urlScheme(portHTTP), c.HTTP.Listen),
 		OpenLog: func() error {
-			n, err := openNode(c, nil, slog.New(slog.DiscardHandler), nil)
+			n, err := openNode(c, nil, nil, slog.New(slog.DiscardHandler), nil)
 			if err != nil {
 				return err
 			}

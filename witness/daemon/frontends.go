@@ -31,6 +31,7 @@ type frontends struct {
 
 	serverWorkers []worker                      // The workers that run the enabled servers.
 	connLimiters  map[string]*connlimit.Limiter // The connection limiters, by port name.
+	handshakes    connlimit.HandshakeScheduler  // All ports share this scheduler.
 
 	// These are the listen addresses, with the port numbers that were actually chosen.
 	EtcdAddr, HTTPAddr, DNSAddr, QnetdAddr string
@@ -92,6 +93,7 @@ func (p *components) openQnetd() error {
 		Listen:      cfg.Listen,
 		Node:        p.node,
 		Log:         p.log,
+		Handshakes:  &p.handshakes,
 		OnConnect:   p.liveness.Sockets.Track,
 		Overload:    p.liveness.Overload,
 		OnHeartbeat: p.liveness.Renewals.Record,
@@ -141,6 +143,7 @@ func (p *components) openDNS() error {
 	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
 		TLSAddrs:   tlsAddrs,
 		TLS:        tlsConfig,
+		Handshakes: &p.handshakes,
 		OnDenied:   p.authenticator.DenialRecorder(drift.PortDNS),
 		Addrs:      []string{cfg.Listen},
 		Source:     p.zones,
@@ -175,7 +178,7 @@ func (p *components) openHTTP() error {
 	p.HTTPAddr = listener.Addr().String()
 	listener = limiter.WrapListener(p.liveness.Sockets.WrapListener(p.liveness.Overload.WrapListener(listener)))
 	if !p.cfg.isPlaintext(portHTTP) {
-		listener = pki.Listen(listener, p.cfg.identity.ServerTLSConfig("h2", "http/1.1"),
+		listener = pki.Listen(limiter.ScheduleHandshakes(listener), p.cfg.identity.ServerTLSConfig("h2", "http/1.1"),
 			func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })
 	}
 	p.serverWorkers = append(p.serverWorkers, func(ctx context.Context) error {
@@ -219,6 +222,7 @@ func listenOn(addr, service string) (net.Listener, error) {
 // out from the current state whether clients must authenticate, and which addresses belong to
 // configured hosts.
 func (p *components) registerLimiter(port string, limiter *connlimit.Limiter) {
+	limiter.Handshakes = &p.handshakes
 	limiter.RequiresAuth = func() bool { return p.node.State().HasPrincipals() }
 	limiter.IsConfiguredAddr = func(addr netip.Addr) bool {
 		_, isConfigured := p.node.State().HostByAddress(addr.String())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/consensus"
 	"github.com/quorate/quorate/witness/doctor"
@@ -55,7 +56,8 @@ func (c *Config) RaftOptions() consensus.Options {
 // openNode opens the Raft log and the peer port, but does not run the node. onRejected is called
 // for each rejected peer connection.
 func openNode(
-	cfg *Config, onRejected func(string, net.Addr, error), log *slog.Logger, reg prometheus.Registerer,
+	cfg *Config, onRejected func(string, net.Addr, error), handshakes *connlimit.HandshakeScheduler,
+	log *slog.Logger, reg prometheus.Registerer,
 ) (n *consensus.Node, err error) {
 	opts := cfg.RaftOptions()
 	if opts.GossipKey, err = cfg.loadGossipKey(); err != nil {
@@ -76,6 +78,7 @@ func openNode(
 	opts.VMGeneration = newVMGenerationReader(cfg.Hardware, log)
 	opts.IgnoreVMGeneration = cfg.Hardware.IgnoreVMGenerationID
 	opts.OnConnRejected = onRejected
+	opts.Handshakes = handshakes
 	opts.Log = log
 	opts.Registerer = reg
 	opts.Meta = map[string]string{

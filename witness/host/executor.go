@@ -32,6 +32,16 @@ type Presence struct {
 	// MeasuredDetection returns the expected detection time for a host, or 0 if there is no
 	// measurement. It may be nil. Use DetectionTime.
 	MeasuredDetection func(host string) time.Duration
+	// Starvation says which witnesses may be too slow to serve their clients.
+	Starvation Starvation
+}
+
+// Starvation describes the witnesses that have recently spent much of their time waiting for the CPU.
+type Starvation struct {
+	// Witnesses lists the starved witnesses among [Presence.Alive].
+	Witnesses []string
+	// IncludesLeader is set if the Raft leader is starved, which delays every lease renewal.
+	IncludesLeader bool
 }
 
 // defaultDetectionTime applies to a link that has not been measured.

@@ -331,6 +331,10 @@ func IsOverloadSignal(kind string) bool { return kind == SignalRejected || kind 
 // witness. Overload therefore fails the check only if no majority of the voters is left to serve
 // the host. Unlike evidence of a failure, these signals stay valid after a change of the Raft
 // leader.
+//
+// A witness that is starved of CPU time counts as overloaded, and a starved Raft leader fails the
+// check on its own. Starvation is ignored for a host that has stopped responding to probes, so that
+// it cannot block the failover of a dead machine.
 func CheckNotRejected(v View, host string) (bool, health.Finding) {
 	var rejections, overloads []string
 	listening := slices.DeleteFunc(slices.Clone(v.Alive), func(w string) bool { return !slices.Contains(v.Voters, w) })
@@ -344,6 +348,15 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		case sig.Kind == SignalOverloaded:
 			overloads = append(overloads, fmt.Sprintf("Witness %s was overloaded (%s)", sig.Witness, sig.Detail))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
+		}
+	}
+	if len(v.Starvation.Witnesses) > 0 && !v.hasStoppedResponding(host) {
+		for _, witness := range v.Starvation.Witnesses {
+			overloads = append(overloads, fmt.Sprintf("Witness %s was short of CPU time", witness))
+			listening = slices.DeleteFunc(listening, func(w string) bool { return w == witness })
+		}
+		if v.Starvation.IncludesLeader {
+			listening = nil
 		}
 	}
 	hasListeningMajority := len(listening) > len(v.Voters)/2
@@ -361,4 +374,11 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		finding.Text = fmt.Sprintf("the failure of %s may be a false alarm. %s", host, reasons)
 	}
 	return ok, finding
+}
+
+// hasStoppedResponding reports whether a host once answered the probes of the local witness, and a
+// majority of the witnesses can no longer reach it. It is false for a host behind a firewall.
+func (v View) hasStoppedResponding(host string) bool {
+	hasResponded := v.MeasuredDetection != nil && v.MeasuredDetection(host) > 0
+	return hasResponded && len(v.State.UnreachableFrom(v.Now, host, 0)) > len(v.Voters)/2
 }

@@ -40,7 +40,8 @@ type SharedInputs struct {
 func ReadSharedInputs(v witness.View) SharedInputs {
 	v.Now = 0
 	v.NoQuorumFor = min(v.NoQuorumFor, 1)
-	v.MeasuredDetection = nil // The detection times are among the inputs of each cluster.
+	v.MeasuredDetection = nil        // The detection times are among the inputs of each cluster.
+	v.Starvation = host.Starvation{} // Trials ignore it.
 	return SharedInputs{
 		config:        v.State.Config,
 		term:          v.State.Term,

@@ -45,6 +45,8 @@ type Server struct {
 	// ContactTimeout is how long after the last confirmed contact with the Raft leader this witness
 	// still answers heartbeats. It must be longer than an election.
 	ContactTimeout time.Duration
+	// Handshakes schedules the TLS handshakes. It may be nil.
+	Handshakes *connlimit.HandshakeScheduler
 	// OnConnect, if set, is called for every accepted connection.
 	OnConnect func(net.Conn)
 	// OnRefused, if set, is called when a client named a cluster but got no session, for a reason
@@ -111,6 +113,7 @@ func (s *Server) Open() error {
 	s.Limits.Clients = cmp.Or(s.Limits.Clients, 20000)
 	s.connLimiter.MaxUnauthenticated = cmp.Or(s.Limits.Unauthenticated, 2048)
 	s.connLimiter.MaxAuthenticated = s.Limits.Clients
+	s.connLimiter.Handshakes = s.Handshakes
 	s.connLimiter.OnReject = func(remote, _, why string) { s.recordRejection(remote, why) }
 	s.expirer.node = s.Node
 	s.expirer.log = s.Log

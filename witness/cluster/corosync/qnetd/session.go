@@ -301,7 +301,7 @@ func (c *session) send(m wire.Message) {
 // reader goroutine, so nothing else reads meanwhile. The writer switches to TLS under mu.
 func (c *session) startTLS() error {
 	c.tlsTransport = &finConn{Conn: c.raw}
-	conn := tls.Server(c.tlsTransport, c.server.TLS.Config)
+	conn := tls.Server(c.server.connLimiter.ScheduleHandshake(c.tlsTransport), c.server.TLS.Config)
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
 	if err := conn.HandshakeContext(ctx); err != nil {

@@ -1,0 +1,205 @@
+package connlimit
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/quorate/quorate/test/must"
+)
+
+func TestFairQueueTakesTurnsAtEachLevel(t *testing.T) {
+	var q fairQueue[string]
+	remove := map[string]func() bool{}
+	for _, item := range strings.Fields("a/x/1 a/x/2 a/x/3 a/y/1 b/x/1 b/x/2 c/x/1") {
+		remove[item] = q.push(strings.Split(item, "/")[:2], item)
+	}
+	must.Equal(t, remove["c/x/1"](), true, "for an item in the queue")
+	var order []string
+	for item, ok := q.pop(); ok; item, ok = q.pop() {
+		order = append(order, item)
+	}
+	must.Equal(t, strings.Join(order, " "), "a/x/1 b/x/1 a/y/1 b/x/2 a/x/2 a/x/3", "as the order")
+	must.Equal(t, remove["a/x/1"](), false, "for an item that has left the queue")
+	must.Equal(t, len(q.branches), 0, "as the number of branches in an empty queue")
+}
+
+// talkativeConn is a connection whose client always has data to read.
+type talkativeConn struct {
+	net.Conn
+	remote net.Addr
+}
+
+func (c talkativeConn) Read(p []byte) (int, error)  { return len(p), nil }
+func (c talkativeConn) Write(p []byte) (int, error) { return len(p), nil }
+func (c talkativeConn) Close() error                { return nil }
+func (c talkativeConn) RemoteAddr() net.Addr        { return c.remote }
+
+// handshakeFixture simulates the TLS server of one port, in virtual time.
+type handshakeFixture struct {
+	*Limiter
+	running sync.WaitGroup
+
+	mu        sync.Mutex
+	completed []string // completed holds the remote addresses in order of completion.
+	failed    map[string]error
+	rejected  []string
+}
+
+func withHandshakeFixture(t *testing.T, test func(t *testing.T, f *handshakeFixture)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &handshakeFixture{failed: map[string]error{}}
+		f.Limiter = &Limiter{
+			MaxUnauthenticated: 1000,
+			Handshakes:         &HandshakeScheduler{Concurrency: 1},
+			IsConfiguredAddr:   func(a netip.Addr) bool { return a.String() == "192.0.2.1" },
+			OnReject:           func(remote, _, _ string) { f.rejected = append(f.rejected, remote) },
+		}
+		test(t, f)
+		f.running.Wait()
+		time.Sleep(2 * maxHandshakeWait)
+		s := f.Handshakes
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if queued := s.regular.turns.Len() + s.excess.turns.Len(); s.running+queued != 0 || s.isPacing {
+			t.Errorf("the idle scheduler has %d turns and %d queues, and isPacing is %t", s.running, queued, s.isPacing)
+		}
+	})
+}
+
+func (f *handshakeFixture) connect(remote string) (net.Conn, *Conn) {
+	addr := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote))
+	return f.ScheduleHandshake(talkativeConn{remote: addr}), f.Admit(addr, func() {})
+}
+
+// startHandshake reads a ClientHello, computes for the given time and sends a certificate. It
+// returns when the handshake computes or waits for a turn.
+func (f *handshakeFixture) startHandshake(remote string, work time.Duration) *Conn {
+	conn, slot := f.connect(remote)
+	f.running.Go(func() {
+		_, err := conn.Read(make([]byte, 1))
+		if err == nil {
+			time.Sleep(work)
+		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if err != nil {
+			f.failed[remote] = err
+			return
+		}
+		f.completed = append(f.completed, remote)
+		_, _ = conn.Write(make([]byte, 1000))
+	})
+	synctest.Wait()
+	return slot
+}
+
+func TestFloodDoesNotDelayAnotherClient(t *testing.T) {
+	for name, test := range map[string]struct {
+		floodAddr, floodOwner, client string
+	}{
+		"many addresses against a configured host":       {floodAddr: "198.51.100.%d:1", client: "192.0.2.1:1"},
+		"one address against an unfamiliar client":       {floodAddr: "198.51.100.1:%d", client: "192.0.2.7:1"},
+		"a configured host against an unfamiliar client": {floodAddr: "192.0.2.1:%d", client: "192.0.2.7:1"},
+		"a tenant with many addresses against a configured host": {
+			floodAddr: "198.51.100.%d:1", floodOwner: "tenant", client: "192.0.2.1:1",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+				for n := range 200 {
+					remote := fmt.Sprintf(test.floodAddr, n+1)
+					if test.floodOwner != "" {
+						_, slot := f.connect(remote)
+						f.Identify(remote, test.floodOwner)
+						slot.Release()
+					}
+					f.startHandshake(remote, time.Millisecond)
+				}
+				f.startHandshake(test.client, time.Millisecond)
+				f.running.Wait()
+				must.Equal(t, len(f.completed), 201, "as the number of handshakes with enough CPU time")
+				// An unfamiliar client shares the regular handshakes with an unfamiliar flood.
+				if place := slices.Index(f.completed, test.client); place > regularBurst+2 {
+					t.Errorf("the client had to wait for %d handshakes of the flood", place)
+				}
+			})
+		})
+	}
+}
+
+func TestHandshakeWithoutATurnIsRejected(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		const work = maxTurn * 3 / 4
+		last := ""
+		for n := range 2 * maxHandshakeWait / work {
+			last = fmt.Sprint("192.0.2.1:", int(n)+1)
+			f.startHandshake(last, work)
+		}
+		f.running.Wait()
+		must.Equal(t, len(f.completed), int(maxHandshakeWait/work)+1, "as the number of completed handshakes")
+		must.Equal(t, errors.Is(f.failed[last], os.ErrDeadlineExceeded), true, "for the error of the last handshake")
+		must.Equal(t, len(f.rejected), len(f.failed), "as the number of reported rejections")
+	})
+}
+
+func TestReleasedConnectionLeavesTheQueue(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		f.startHandshake("192.0.2.1:1", maxTurn/2)
+		f.startHandshake("192.0.2.1:2", 0).Release()
+		synctest.Wait()
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		must.Equal(t, errors.Is(f.failed["192.0.2.1:2"], net.ErrClosed), true, "for the error of the handshake")
+	})
+}
+
+func TestBlockedHandshakeLosesItsTurn(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		f.startHandshake("192.0.2.1:1", time.Hour)
+		f.startHandshake("192.0.2.1:2", 0)
+		f.running.Wait()
+		must.Equal(t, fmt.Sprint(f.completed), "[192.0.2.1:2 192.0.2.1:1]", "as the order of completion")
+	})
+}
+
+func TestOnlyExcessHandshakesPause(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		f.Handshakes.setExcessPaused(true)
+		for n := range 100 {
+			f.startHandshake(fmt.Sprintf("198.51.100.%d:1", n+1), 0)
+		}
+		f.startHandshake("192.0.2.1:1", 0)
+		f.mu.Lock()
+		must.Equal(t, len(f.completed), regularBurst+1, "as the number of handshakes during the pause")
+		f.mu.Unlock()
+		f.Handshakes.setExcessPaused(false)
+		f.running.Wait()
+		must.Equal(t, len(f.completed), 101, "as the number of handshakes after the pause")
+	})
+}
+
+// A client that makes the server send a HelloRetryRequest must still wait for a turn, because the
+// expensive work comes after its second ClientHello.
+func TestSchedulingEndsWithTheCertificate(t *testing.T) {
+	for responseBytes, wantWait := range map[int]bool{100: true, 1000: false} {
+		withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+			conn, _ := f.connect("192.0.2.1:1")
+			defer conn.Close()
+			must.Get(conn.Read(make([]byte, 1)))(t)
+			must.Get(conn.Write(make([]byte, responseBytes)))(t)
+			f.startHandshake("192.0.2.1:2", time.Millisecond)
+			began := time.Now()
+			must.Get(conn.Read(make([]byte, 1)))(t)
+			must.Equal(t, time.Since(began) > 0, wantWait, fmt.Sprint("for the wait after ", responseBytes, " bytes"))
+		})
+	}
+}
