@@ -78,7 +78,9 @@ var tenantAttacks = []struct {
 	}},
 	{"handshakes", func(h badTenant) {
 		for _, port := range []string{"2379", "8080", "7400"} {
-			h.repeatAtRate(50, func(n int) error { return h.holdConnection(n+250, port, h.anonymousTLS, "GET /", true) })
+			h.repeatAtRate(50, func(n int) error {
+				return h.holdConnection(n+250, port, h.anonymousTLS, "GET /", true)
+			})
 		}
 	}},
 	{"addresses", func(h badTenant) {
