@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -260,7 +259,7 @@ func (s *Spec) buildSteps(cfg Config, subject string) []recovery.StepSpec {
 				ID:      StepLeave,
 				Kind:    recovery.StepDrill,
 				Message: "witness " + subject + " goes offline",
-				Timeout: entry.Duration(30 * time.Second),
+				Timeout: entry.Duration(leaveTimeout),
 			},
 			{
 				ID:      StepServe,

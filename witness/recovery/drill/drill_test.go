@@ -148,6 +148,30 @@ func TestFailures(t *testing.T) {
 	w.expectOutcome(drill.Aborted, "during a real failure")
 }
 
+// TestShortWitnessLossWaitsForReconnects checks that a drill that is shorter than the time that
+// members get to reconnect does not fail for a member that is still reconnecting.
+func TestShortWitnessLossWaitsForReconnects(t *testing.T) {
+	for downtime, outcome := range map[time.Duration]string{14 * time.Second: drill.Passed, time.Hour: drill.Failed} {
+		w := newWorld(t, `drills: [{name: d, kind: witness-loss, duration: 10s}]`)
+		must.Equal(t, w.startDrill("d"), nil)
+		w.runUntil(w.isStepRunning(drill.StepServe))
+		id, backAt := w.state.Drills.Running.Execution, w.now.Add(downtime)
+		w.down = "s"
+		w.stopMember("s")
+		w.runUntil(func() bool {
+			if w.now.After(backAt) {
+				w.down = ""
+			}
+			return w.state.Drills.Running == nil
+		})
+		result := w.state.Drills.Result(id)
+		must.Equal(t, result.Outcome, outcome, result.Reason)
+		if outcome == drill.Failed {
+			must.Contain(t, result.Reason.String(), "db became unhealthy")
+		}
+	}
+}
+
 // TestRefusals checks the rules that refuse to start a drill.
 func TestRefusals(t *testing.T) {
 	w := newWorld(t, `drills: [{name: d, kind: witness-loss, witness: w1, blackout_windows: ["Fri 01:00-02:00"]}]`)

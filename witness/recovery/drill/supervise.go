@@ -146,28 +146,43 @@ func (v View) pollWitnessLossStep(run *Run, e *recovery.Execution, step *recover
 }
 
 // pollServeStep supervises the step in which the other witnesses work without the offline one. It
-// fails the step if a cluster is unhealthy after settleTime. Otherwise it returns nil until the
-// drill's duration has passed, and then ends the step.
+// fails the step if a cluster is unhealthy after settleTime. It ends the step successfully once the
+// drill's duration has passed and all clusters are healthy. Until then, it returns nil. A drill that
+// is shorter than settleTime thus continues while a member is still reconnecting.
 func (v View) pollServeStep(run *Run, e *recovery.Execution, step *recovery.Step) entry.Command {
-	if v.Elapsed.Sub(step.Started) > settleTime {
-		if err := v.checkClustersHealthy(); err != nil {
-			return newEndStep(e, step, false, "the step failed while witness %s was offline. Cluster %s",
-				run.Subject, err)
-		}
+	hasSettled := v.Elapsed.Sub(step.Started) > settleTime
+	hasDurationPassed := v.Elapsed.Sub(e.Step(StepLeave).Started) >= run.Duration
+	if !hasSettled && !hasDurationPassed {
+		return nil
 	}
-	if v.Elapsed.Sub(e.Step(StepLeave).Started) < run.Duration {
+	unhealthy := v.checkClustersHealthy()
+	switch {
+	case hasSettled && unhealthy != nil:
+		return newEndStep(e, step, false, "the step failed while witness %s was offline. Cluster %s",
+			run.Subject, unhealthy)
+	case !hasDurationPassed:
 		return nil // A witness that returns early aborts the drill itself, and gives the reason.
-	}
-	if slices.Contains(v.Alive, run.Subject) {
+	case slices.Contains(v.Alive, run.Subject):
 		return newEndStep(e, step, false,
 			"witness %s came back online too early. The drill could not confirm that the other witnesses work "+
 				"without it", run.Subject)
+	case unhealthy != nil:
+		return nil
 	}
 	return v.endServeStep(e, step)
 }
 
-// settleTime is the time that members and agents get to switch to the remaining witnesses.
-const settleTime = 30 * time.Second
+// MaxOutage returns the longest time for which a witness-loss drill may need its witness to be
+// offline. Besides the drill's duration, it allows for the time in which the other witnesses notice
+// the outage, and for the time that members get to reconnect.
+func (r *Run) MaxOutage() time.Duration { return max(r.Duration, leaveTimeout+settleTime) }
+
+const (
+	// leaveTimeout is the time that a witness gets to go offline, as the others see it.
+	leaveTimeout = 30 * time.Second
+	// settleTime is the time that members and agents get to switch to the remaining witnesses.
+	settleTime = 30 * time.Second
+)
 
 // checkClustersHealthy returns an error for the first cluster that is unhealthy. It ignores a
 // witness quorum that is at risk, because the drill has taken a witness offline on purpose.
@@ -180,21 +195,17 @@ func (v View) checkClustersHealthy() error {
 	return nil
 }
 
-// endServeStep returns the command that ends the period without a witness. The step succeeds if all
-// clusters are healthy. The commit of this command is itself the evidence that the other witnesses
-// still have a quorum.
+// endServeStep returns the command that ends the period without a witness successfully. The commit
+// of this command is itself the evidence that the other witnesses still have a quorum.
 func (v View) endServeStep(e *recovery.Execution, step *recovery.Step) entry.Command {
-	if err := v.checkClustersHealthy(); err != nil {
-		return newEndStep(e, step, false, "the step failed while witness %s was offline. Cluster %s",
-			v.DrillState.Running.Subject, err)
-	}
+	offlineFor := v.Elapsed.Sub(e.Step(StepLeave).Started).Truncate(time.Second)
 	count := 0
 	for range v.DrillState.clusters.Clusters() {
 		count++
 	}
 	return newEndStep(e, step, true, "the other witnesses kept their quorum for %s (Raft log entries %d to %d). "+
 		"No primary changed (%s checked)",
-		v.DrillState.Running.Duration, e.ID, v.DrillState.clusters.Index, textutil.FormatCount(count, "cluster"))
+		offlineFor, e.ID, v.DrillState.clusters.Index, textutil.FormatCount(count, "cluster"))
 }
 
 // checkNoRealFailure returns an error if a cluster has a problem that the drill did not cause: its

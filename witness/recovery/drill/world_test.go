@@ -191,7 +191,9 @@ func (w *world) simulateSteps(e *recovery.Execution) {
 		}); {
 		case s.State != recovery.Running:
 		case s.ID == drill.StepLeave:
-			w.offlineUntil = w.now.Add(w.state.Drills.Running.Duration + 5*time.Second)
+			w.offlineUntil = w.now.Add(w.state.Drills.Running.MaxOutage() + 5*time.Second)
+		case s.ID == "return":
+			w.offlineUntil = w.now
 		case s.ID == recovery.AlertAckStepID && !w.unresponsive &&
 			w.clusterTime.Add(w.state.Leaderless).Sub(s.Started) >= 5*time.Minute:
 			c := alert.NewCondition(alert.AlertDrill, fmt.Sprint(e.ID), "test")

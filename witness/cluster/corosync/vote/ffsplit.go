@@ -64,6 +64,9 @@ func (b *Ballot) checkStable() error {
 		if len(client.ConfigNodes) == 0 || len(client.Members) == 0 {
 			return fmt.Errorf("node %d has not reported its configuration and membership yet", client.ID)
 		}
+	}
+	for i := range b.Clients {
+		client := &b.Clients[i]
 		for j := range b.Clients {
 			if i == j {
 				continue

@@ -37,7 +37,7 @@ const (
 	// maxLeaderlessTime is how long the other witnesses may be without a leader before this witness
 	// returns. It allows for an election.
 	maxLeaderlessTime = 6 * time.Second
-	// electionGrace is added to the drill's duration, and also allows for an election.
+	// electionGrace is added to the time limit of the outage, and also allows for an election.
 	electionGrace = 5 * time.Second
 )
 
@@ -59,15 +59,15 @@ type AbortQueue interface {
 }
 
 // HandleRPC answers [RPCMethod]. req is the decimal ID of the drill's execution. The response is
-// "no" if the execution has been aborted or has ended, "leaderless" if this witness has no quorum,
-// and otherwise "yes". The witness that a drill has taken offline uses the response to decide
-// whether to return early.
+// "no" if the execution has been aborted or no longer needs the outage, "leaderless" if this witness
+// has no quorum, and otherwise "yes". The witness that a drill has taken offline uses the response
+// to decide when to return.
 func (l *OutageSimulator) HandleRPC(_ context.Context, _ string, req []byte) ([]byte, error) {
 	id, _ := strconv.ParseUint(string(req), 10, 64) // An invalid ID becomes 0, which names no execution.
 	v := l.Node.View()
 	execution := v.State.State.Execution(id)
 	// The ID is a Raft index. A witness that has not applied that entry cannot know the execution.
-	hasEnded := v.State.Index >= id && (execution == nil || execution.State != recovery.Running)
+	hasEnded := v.State.Index >= id && !needsOutage(execution)
 	switch {
 	case l.Aborts.HasQueuedAbort(id) || hasEnded:
 		return []byte(responseUnwanted), nil
@@ -75,6 +75,16 @@ func (l *OutageSimulator) HandleRPC(_ context.Context, _ string, req []byte) ([]
 		return []byte(responseLeaderless), nil
 	}
 	return []byte(responseWanted), nil
+}
+
+// needsOutage reports whether an execution, which may be nil, is running and has not yet completed
+// its checks without the witness.
+func needsOutage(e *recovery.Execution) bool {
+	if e == nil || e.State != recovery.Running {
+		return false
+	}
+	serve := e.Step(drill.StepServe)
+	return serve != nil && serve.State != recovery.Done
 }
 
 // Run watches the state, and takes this witness offline whenever a drill selects it, at most once
@@ -144,14 +154,14 @@ func (l *OutageSimulator) abortDrill(run *drill.Run, reason string) {
 	l.Aborts.QueueAbort(recovery.Abort{Execution: run.Execution, By: who.By, Reason: who.Reason}, who)
 }
 
-// simulateOutage disconnects this witness from its peers, and blocks until the drill's duration has
-// passed or the drill has ended. Meanwhile it polls the other witnesses. If they have no leader, or
-// too few of them respond to form a majority, it aborts the drill and reconnects at once, so that
-// the drill does not cause a lasting loss of quorum.
+// simulateOutage disconnects this witness from its peers, and blocks until the drill no longer
+// needs the outage, but at most until its time limit. Meanwhile it polls the other witnesses. If they
+// have no leader, or too few of them respond to form a majority, it aborts the drill and reconnects
+// at once, so that the drill does not cause a lasting loss of quorum.
 func (l *OutageSimulator) simulateOutage(ctx context.Context, run *drill.Run) {
 	voters := l.Node.View().Voters
 	others := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return name == l.Node.Name() })
-	ctx, cancel := context.WithTimeout(ctx, run.Duration+electionGrace)
+	ctx, cancel := context.WithTimeout(ctx, run.MaxOutage()+electionGrace)
 	defer cancel()
 	l.Log.Warn("this witness is going offline for a drill", "drill", run.Drill, "for", run.Duration)
 	reconnect := l.Isolate(RPCMethod)
@@ -171,9 +181,9 @@ func (l *OutageSimulator) simulateOutage(ctx context.Context, run *drill.Run) {
 		}
 		switch {
 		case ctx.Err() != nil:
-			reason = "the drill's duration has elapsed"
+			reason = "the outage has reached its time limit"
 		case l.Aborts.HasQueuedAbort(run.Execution) || slices.Contains(responses, responseUnwanted):
-			reason = "the drill ended early"
+			reason = "the drill no longer needs the outage"
 		case pollsWithoutMajority >= 2:
 			reason = "too few other witnesses responded"
 			l.abortDrill(run, reason)
