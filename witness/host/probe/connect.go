@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -17,6 +18,8 @@ const (
 	retryInterval = 200 * time.Millisecond
 	// otherTargetsEvery is the number of retries between two attempts at the other targets.
 	otherTargetsEvery = 4
+	// shortWait is the step in which a probe counts silence after a stall of this process.
+	shortWait = retryInterval / 8
 )
 
 // probeRequest describes one probe of a host.
@@ -50,7 +53,8 @@ type dialAttempt struct {
 // connectToAny dials the targets until one responds, all refuse, or the timeout has passed.
 //
 // Only the time in which this process ran on schedule counts as silence. A witness that is starved
-// of CPU may not have sent its attempts or read their responses, and must not blame the host.
+// of CPU may not have sent its attempts or read their responses, and must not blame the host. Such
+// a witness may never run for a whole retry interval, so after a stall it counts in shorter steps.
 func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResponse {
 	if len(req.targets) == 0 {
 		return probeResponse{}
@@ -65,11 +69,21 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan dialAttempt)
+	// shortWaitsLeft is positive until the process has run for a retry interval without a stall.
+	var shortWaitsLeft int
+	var lastAttempt time.Time
 	start := func(targets ...string) {
+		lastAttempt = time.Now()
+		withTimeout := context.WithTimeout
+		if shortWaitsLeft > 0 {
+			withTimeout = withAwakeTimeout // Another stall must not discard a response.
+		}
 		for _, target := range targets {
 			running.Go(func() {
+				attemptCtx, cancel := withTimeout(ctx, r.Timing.Timeout)
+				defer cancel()
 				select {
-				case results <- r.dialOnce(ctx, target):
+				case results <- r.dialOnce(attemptCtx, target):
 				case <-ctx.Done():
 				}
 			})
@@ -111,23 +125,35 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 					start(others...)
 				}
 			}
-			if !errors.Is(result.err, context.DeadlineExceeded) {
+			if !errors.Is(result.err, context.DeadlineExceeded) && !errors.Is(result.err, context.Canceled) {
 				cause = result.err
 			}
 
 		case <-time.After(time.Until(due)):
+			wasShortWait := shortWaitsLeft > 0
+			if wasShortWait {
+				runtime.Gosched() // The delay then includes the wait that the attempts have too.
+				shortWaitsLeft--
+			}
 			if onSchedule := time.Since(due) < retryInterval/2; onSchedule {
 				silence += wait
+			} else {
+				shortWaitsLeft = int(retryInterval / shortWait)
 			}
 			if silence >= req.timeout {
 				return probeResponse{err: cause}
 			}
-			start(req.preferred)
-			if retries%otherTargetsEvery == 0 {
-				start(others...)
+			if !wasShortWait || time.Since(lastAttempt) >= req.retry {
+				start(req.preferred)
+				if retries%otherTargetsEvery == 0 {
+					start(others...)
+				}
+				retries++
 			}
-			retries++
 			wait = min(req.retry, req.timeout-silence)
+			if shortWaitsLeft > 0 {
+				wait = min(wait, shortWait)
+			}
 			due = time.Now().Add(wait)
 		}
 	}
@@ -135,8 +161,6 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 
 // dialOnce opens one connection and closes it again.
 func (r *Reporter) dialOnce(ctx context.Context, target string) dialAttempt {
-	ctx, cancel := context.WithTimeout(ctx, r.Timing.Timeout)
-	defer cancel()
 	began := time.Now()
 	conn, err := r.Dial(ctx, "tcp", target)
 	if err == nil {

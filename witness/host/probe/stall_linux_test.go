@@ -5,10 +5,12 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -74,5 +76,57 @@ func TestServiceDoesNotSeeProbes(t *testing.T) {
 	}
 	if accepted > probes/5 {
 		t.Errorf("the service accepted %d of %d probes", accepted, probes)
+	}
+}
+
+// TestFrequentStallsDoNotHideASilentHost checks that a process that never runs for a whole retry
+// interval still finds out that a host does not respond, and does not blame a slow host.
+func TestFrequentStallsDoNotHideASilentHost(t *testing.T) {
+	const runTime = retryInterval * 3 / 4
+	cases := map[string]struct {
+		responseTime, stall time.Duration
+		wantResponse        bool
+	}{
+		"silent": {responseTime: time.Hour, stall: 300 * time.Millisecond},
+		// Each response arrives during a stall that is longer than the timeout of an attempt.
+		"slow": {responseTime: 2 * runTime, stall: 1200 * time.Millisecond, wantResponse: true},
+	}
+	if test, isChild := cases[os.Getenv("STALL")]; isChild {
+		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+			if !retry.Sleep(ctx, test.responseTime) || !retry.Sleep(ctx, time.Millisecond) {
+				return nil, ctx.Err()
+			}
+			conn, _ := net.Pipe()
+			return conn, nil
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		r := &Reporter{Timing: Timing{}.withDefaults(), Dial: dial}
+		res := r.connectToAny(ctx, probeRequest{targets: []string{restAPI}, timeout: time.Second, retry: retryInterval})
+		if res.accepted != test.wantResponse || (res.err == nil) != test.wantResponse {
+			t.Errorf("the probe returned %+v", res)
+		}
+		return
+	}
+	for name, test := range cases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestFrequentStallsDoNotHideASilentHost$")
+			child.Env = append(os.Environ(), "STALL="+name)
+			var output strings.Builder
+			child.Stdout = &output
+			must.NoError(t, child.Start())
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			go func() {
+				for retry.Sleep(ctx, runTime) && child.Process.Signal(syscall.SIGSTOP) == nil {
+					time.Sleep(test.stall)
+					_ = child.Process.Signal(syscall.SIGCONT)
+				}
+			}()
+			if err := child.Wait(); err != nil {
+				t.Errorf("%v: %s", err, &output)
+			}
+		})
 	}
 }
