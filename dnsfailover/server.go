@@ -202,8 +202,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.servePair(ctx, group, p)
 	}
 	for _, l := range secure {
-		listener := tls.NewListener(s.connLimiter.ScheduleHandshakes(l), s.cfg.TLS)
-		group.Go(func() error { return s.serveTCP(ctx, listener, transportTLS) })
+		group.Go(func() error { return s.serveTCP(ctx, l, transportTLS) })
 	}
 	group.Go(func() error {
 		<-ctx.Done()

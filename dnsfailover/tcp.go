@@ -19,8 +19,7 @@ const (
 	tcpWriteBuffer  = 8192
 )
 
-// serveTCP accepts connections until ctx is done, and then waits for them to close. Over TLS, the
-// handshake is part of reading the first query, and shares its deadline.
+// serveTCP accepts connections until ctx is done, and then waits for them to close.
 func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) error {
 	var conns panics.Jobs
 	defer conns.Wait()
@@ -37,17 +36,33 @@ func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) er
 			// runs if this connection is evicted in turn, and it must not block.
 			admitted := s.connLimiter.Admit(conn.RemoteAddr(), func() {
 				s.metrics.refused.Inc()
-				// Closing a TLS connection can block while it sends an alert.
-				panics.Go(func() { _ = conn.Close() })
+				_ = conn.Close()
 			})
 			conns.Go(func() {
 				defer admitted.Release()
 				s.metrics.tcpConns.Inc()
 				defer s.metrics.tcpConns.Dec()
-				s.serveConn(ctx, conn, via)
+				if via == transportTLS {
+					s.serveTLSConn(ctx, conn)
+				} else {
+					s.serveConn(ctx, conn, via)
+				}
 			})
 		}
 	})
+}
+
+// serveTLSConn performs the TLS handshake, which may take as long as a client may be idle, and then
+// answers the queries of the connection.
+func (s *Server) serveTLSConn(ctx context.Context, raw net.Conn) {
+	handshakeCtx, cancel := context.WithTimeout(ctx, s.cfg.TCPIdleTimeout)
+	conn, err := s.connLimiter.ServerHandshake(handshakeCtx, raw, s.cfg.TLS)
+	cancel()
+	if err != nil {
+		_ = raw.Close()
+		return
+	}
+	s.serveConn(ctx, conn, transportTLS)
 }
 
 // serveConn answers the queries of one connection in order. A client may pipeline queries (RFC 7766

@@ -1,84 +1,72 @@
 package connlimit
 
 import (
+	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"sync/atomic"
-	"time"
-
-	"github.com/quorate/quorate/internal/panics"
 )
 
-const (
-	// maxHandshakeWait is how long a handshake may wait for its turn. Patroni gives up on a server
-	// after 2.5 to 3.3 s by default, so CPU time for an older handshake would be wasted.
-	maxHandshakeWait = 2 * time.Second
-	// maxTurn ends the turn of a handshake that is blocked, for example while it reads a certificate
-	// from a failing disk.
-	maxTurn = 100 * time.Millisecond
-	// maxRetryRequestBytes is more than the size of a HelloRetryRequest (RFC 8446, section 4.1.4),
-	// and less than the size of any server response that contains a certificate.
-	maxRetryRequestBytes = 256
-)
+// maxHandshakeBytes limits what a client may send during a TLS handshake, and with it the number of
+// certificates that the server has to verify. An ordinary chain needs less than half of it.
+const maxHandshakeBytes = 16 << 10
 
-// ScheduleHandshake returns the connection to pass to tls.Server in place of conn. The TLS server
-// then waits for a turn from [Limiter.Handshakes] before it processes a ClientHello. conn must be
-// admitted to the limiter before its first read.
+var errHandshakeTooLarge = fmt.Errorf(
+	"the client sent more than %d KiB during the TLS handshake. Remove unneeded certificates from its chain",
+	maxHandshakeBytes>>10)
+
+// ServerHandshake performs the server side of a TLS handshake on a connection that the limiter has
+// admitted. It computes only while it has a turn from [Limiter.Handshakes]. After an error, the
+// caller must close raw.
 //
-// A handshake that gets no turn within 2 s fails with an error that wraps os.ErrDeadlineExceeded,
-// and is reported to [Limiter.OnReject].
-func (l *Limiter) ScheduleHandshake(conn net.Conn) net.Conn {
-	if l.Handshakes == nil {
-		return conn
+// A handshake that has waited for 2 s fails with an error that wraps os.ErrDeadlineExceeded, and is
+// reported to [Limiter.OnReject]. A client may send at most 16 KiB during the handshake.
+func (l *Limiter) ServerHandshake(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error) {
+	if l.Handshakes != nil {
+		scheduled := &scheduledConn{Conn: raw, ctx: ctx, limiter: l}
+		defer scheduled.finish()
+		raw = scheduled
 	}
-	return &scheduledConn{Conn: conn, limiter: l}
-}
-
-// ScheduleHandshakes returns a listener that applies [Limiter.ScheduleHandshake] to each connection.
-func (l *Limiter) ScheduleHandshakes(inner net.Listener) net.Listener {
-	return schedulingListener{inner, l}
-}
-
-type schedulingListener struct {
-	net.Listener
-	limiter *Limiter
-}
-
-func (l schedulingListener) Accept() (net.Conn, error) {
-	conn, err := l.Listener.Accept()
-	if err != nil {
+	conn := tls.Server(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return l.limiter.ScheduleHandshake(conn), nil
+	return conn, nil
 }
 
-// scheduledConn holds a turn from the return of a read until the next read, write or close, which is
-// when the TLS server computes. A slow client thus holds no turn while the server waits for it.
+// scheduledConn holds a turn from the return of a read until the next read or write, which is when
+// the TLS server computes. A slow client thus holds no turn while the server waits for it.
 //
-// Scheduling ends once the server has sent its certificate. Most of the work is done then, and
-// would be wasted if the handshake timed out in the queue.
+// Until finish is called, only the goroutine of the handshake may read or write. After that,
+// scheduledConn passes all calls through.
 type scheduledConn struct {
 	net.Conn
-	limiter *Limiter
+	isFinished atomic.Bool
 
-	hasSentCertificate atomic.Bool
-	// request is nil until the client has sent data. Only Read uses it.
-	request *turnRequest
-	// turn is the timer that ends the current turn after maxTurn, or nil.
-	turn atomic.Pointer[time.Timer]
+	ctx       context.Context
+	limiter   *Limiter
+	request   *turnRequest // request is nil until the client has sent data.
+	endTurn   func()       // endTurn is nil while the handshake has no turn.
+	bytesRead int
 }
 
 // Read implements net.Conn.
 func (c *scheduledConn) Read(p []byte) (int, error) {
-	if c.hasSentCertificate.Load() {
+	if c.isFinished.Load() {
 		return c.Conn.Read(p)
 	}
-	c.endTurn()
-	n, err := c.Conn.Read(p)
+	c.releaseTurn()
+	if c.bytesRead == maxHandshakeBytes {
+		return 0, errHandshakeTooLarge
+	}
+	// The buffer is shortened, because a large request may follow the handshake at once.
+	n, err := c.Conn.Read(p[:min(len(p), maxHandshakeBytes-c.bytesRead)])
 	if n == 0 {
 		return 0, err
 	}
+	c.bytesRead += n
 	if err := c.awaitTurn(); err != nil {
 		return 0, err
 	}
@@ -87,50 +75,47 @@ func (c *scheduledConn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *scheduledConn) Write(p []byte) (int, error) {
-	if len(p) > maxRetryRequestBytes {
-		c.hasSentCertificate.Store(true)
+	if !c.isFinished.Load() && c.request != nil {
+		c.releaseTurn()
+		c.request.hasResponded = true
 	}
-	c.endTurn()
 	return c.Conn.Write(p)
 }
 
-// Close implements net.Conn.
-func (c *scheduledConn) Close() error {
-	c.endTurn()
-	return c.Conn.Close()
+func (c *scheduledConn) finish() {
+	c.releaseTurn()
+	c.ctx, c.request = nil, nil
+	c.isFinished.Store(true)
 }
 
-func (c *scheduledConn) awaitTurn() error {
-	l := c.limiter
+func (c *scheduledConn) releaseTurn() {
+	if c.endTurn != nil {
+		c.endTurn()
+		c.endTurn = nil
+	}
+}
+
+func (c *scheduledConn) awaitTurn() (err error) {
 	remote := c.RemoteAddr().String()
 	if c.request == nil {
-		c.request = l.newTurnRequest(remote)
+		c.request = c.limiter.newTurnRequest(remote)
 	}
 	if c.request == nil {
 		return net.ErrClosed // The connection has been evicted.
 	}
-	err := l.Handshakes.awaitTurn(c.request)
+	c.endTurn, err = c.limiter.Handshakes.awaitTurn(c.ctx, c.request)
 	if errors.Is(err, errNoTurn) {
-		l.reportRejectionOf(remote, "the witness had no CPU time left for the TLS handshake")
-	}
-	if err == nil {
-		c.turn.Store(panics.AfterFunc(maxTurn, l.Handshakes.endTurn))
+		c.limiter.reportRejectionOf(remote, "the witness had no CPU time left for the TLS handshake")
 	}
 	return err
-}
-
-// endTurn ends the current turn, unless there is none or it has reached maxTurn.
-func (c *scheduledConn) endTurn() {
-	if timer := c.turn.Swap(nil); timer != nil && timer.Stop() {
-		c.limiter.Handshakes.endTurn()
-	}
 }
 
 // newTurnRequest identifies the client of the connection from remote (ip:port). It returns nil if
 // the connection has been released or evicted.
 //
 // Each configured address counts as one client. So do all other addresses of one owner together,
-// and all unfamiliar addresses together. An attacker therefore gains nothing from more addresses.
+// and all unfamiliar addresses at one port together. An attacker therefore gains nothing from more
+// addresses.
 func (l *Limiter) newTurnRequest(remote string) *turnRequest {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -142,19 +127,15 @@ func (l *Limiter) newTurnRequest(remote string) *turnRequest {
 		c.released = make(chan struct{})
 	}
 	addr := parseRemoteIP(remote)
-	client := "unfamiliar"
+	port := fmt.Sprintf("%p", l)
+	client := "unfamiliar at " + port
 	if l.isConfigured(addr) {
 		client = "address " + addr.String()
 	} else if owner, isFamiliar := l.familiarAddrs[addr]; isFamiliar {
 		client = "owner " + owner
 	}
-	return &turnRequest{
-		// The ports take turns, so that many etcd clients do not delay another witness.
-		path:          []string{fmt.Sprintf("%p", l), client, networkOf(addr)},
-		isExcess:      !l.Handshakes.allowRegular(client),
-		remainingWait: maxHandshakeWait,
-		canceled:      c.released,
-	}
+	// The ports take turns, so that many etcd clients do not delay another witness.
+	return l.Handshakes.newRequest(client, []string{port, client, networkOf(addr)}, c.released)
 }
 
 // reportRejectionOf calls OnReject for the connection from remote, unless it has been released.

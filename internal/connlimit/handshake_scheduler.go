@@ -1,6 +1,8 @@
 package connlimit
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -12,14 +14,28 @@ import (
 )
 
 const (
+	// maxHandshakeWait is how long a handshake may wait for its turns in total. Patroni gives up on
+	// a server after 2.5 to 3.3 s by default, so CPU time for an older handshake would be wasted.
+	maxHandshakeWait = 2 * time.Second
+	// maxTurn ends the turn of a handshake that is blocked, for example while it reads a certificate
+	// from a failing disk.
+	maxTurn = 100 * time.Millisecond
+	// maxPreferredTurns is how many turns a handshake gets ahead of new ones, once the server has
+	// responded. It is enough for an ordinary client, but not for one that sends byte by byte.
+	maxPreferredTurns = 4
+
 	// regularRate and regularBurst limit the regular handshakes of one client, per second and at
 	// once. A Patroni member opens two connections when it reconnects.
 	regularRate  = 4
 	regularBurst = 32
+	// turnTimePerHandshake is the length of a turn that counts as one more handshake.
+	turnTimePerHandshake = 10 * time.Millisecond
 
-	// delayCheckInterval is how often the scheduler measures the delay of a timer, and also the
-	// delay from which the process counts as short of CPU time.
+	// delayCheckInterval is how often the scheduler measures the delay of a timer.
 	delayCheckInterval = 10 * time.Millisecond
+	// maxHarmlessDelay is the longest delay that causes no pause. A request passes through several
+	// such delays, and must still be answered well within a second.
+	maxHarmlessDelay = 60 * time.Millisecond
 	// pauseFactor is the length of a pause, as a multiple of the delay that caused it.
 	pauseFactor = 9
 	// maxPause is shorter than maxHandshakeWait, so that a waiting handshake can outlast a pause.
@@ -42,19 +58,17 @@ var errNoTurn = fmt.Errorf("the witness had no CPU time left for the TLS handsha
 //     for most of each quota period.
 //
 // With enough CPU time, the scheduler rejects no handshake at any rate. The zero value is ready for
-// use. See [Limiter.ScheduleHandshake].
+// use. See [Limiter.ServerHandshake].
 type HandshakeScheduler struct {
-	// Concurrency is how many handshakes may compute at the same time. The default is one less than
-	// GOMAXPROCS, but at least 1.
+	// Concurrency is how many handshakes may compute at the same time. The default is GOMAXPROCS.
 	Concurrency int
 
 	setUp        sync.Once
 	regularLimit RateLimiter
 
-	mu      sync.Mutex
-	running int
-	// The queues hold one channel for each waiting handshake, which is closed when it gets a turn.
-	regular, excess fairQueue[chan struct{}]
+	mu              sync.Mutex
+	running         int
+	regular, excess turnQueue
 	isExcessPaused  bool
 	// isPacing is set while paceExcess runs, and lastExcess is when an excess handshake last asked
 	// for a turn.
@@ -62,51 +76,76 @@ type HandshakeScheduler struct {
 	lastExcess time.Time
 }
 
-// turnRequest describes one handshake, which may need several turns.
-type turnRequest struct {
-	path     []string // path is the position in a fairQueue.
-	isExcess bool
-	// remainingWait is how much longer the handshake may wait, for all its turns together.
-	remainingWait time.Duration
-	canceled      <-chan struct{}
+// turnQueue holds one channel for each waiting handshake, which is closed when it gets a turn.
+// Started handshakes go first, because their work would be wasted if they timed out.
+type turnQueue struct {
+	started, fresh fairQueue[chan struct{}]
 }
 
-// allowRegular counts a new handshake of a client, and reports whether it is regular. It must be
-// called before awaitTurn.
-func (s *HandshakeScheduler) allowRegular(client string) bool {
+func (q *turnQueue) push(request *turnRequest, granted chan struct{}) (remove func() bool) {
+	if request.hasResponded && request.preferredTurns < maxPreferredTurns {
+		request.preferredTurns++
+		return q.started.push(request.path, granted)
+	}
+	return q.fresh.push(request.path, granted)
+}
+
+func (q *turnQueue) pop() (granted chan struct{}, ok bool) {
+	if granted, ok = q.started.pop(); ok {
+		return granted, true
+	}
+	return q.fresh.pop()
+}
+
+// turnRequest describes one handshake, which needs several turns.
+type turnRequest struct {
+	client   string
+	path     []string        // path is the position in a fairQueue.
+	released <-chan struct{} // released is closed when the connection is gone.
+	isExcess bool
+	// hasResponded is set once the server has sent data.
+	hasResponded   bool
+	preferredTurns int
+	waited         time.Duration
+}
+
+// newRequest counts a new handshake of a client, and returns the request for its turns.
+func (s *HandshakeScheduler) newRequest(client string, path []string, released <-chan struct{}) *turnRequest {
 	s.setUp.Do(func() {
 		s.regularLimit.Rate, s.regularLimit.Burst = regularRate, regularBurst
-		if s.Concurrency == 0 {
-			s.Concurrency = max(runtime.GOMAXPROCS(0)-1, 1)
-		}
+		s.Concurrency = cmp.Or(s.Concurrency, runtime.GOMAXPROCS(0))
 	})
-	return s.regularLimit.Allow(client)
+	return &turnRequest{client: client, path: path, released: released, isExcess: !s.regularLimit.Allow(client)}
 }
 
-// awaitTurn waits until a handshake may compute. It returns errNoTurn if the handshake has waited
-// too long, and net.ErrClosed if it is canceled. After a success, the caller must call endTurn once.
-func (s *HandshakeScheduler) awaitTurn(request *turnRequest) error {
+// awaitTurn waits until a handshake may compute, and returns a function that the caller must call
+// once to end the turn. The error is errNoTurn if the handshake has waited too long, net.ErrClosed
+// if its connection is gone, or the error of ctx.
+func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest) (endTurn func(), err error) {
 	began := time.Now()
-	defer func() { request.remainingWait -= time.Since(began) }()
+	defer func() { request.waited += time.Since(began) }()
+	// The client's other handshakes may have turned out to be expensive in the meantime.
+	request.isExcess = request.isExcess || s.regularLimit.isOverdrawn(request.client)
 	granted := make(chan struct{})
 	leaveQueue := s.enqueue(request, granted)
 
-	var err error
 	select {
 	case <-granted:
-		return nil
-	case <-request.canceled:
+		return s.startTurn(request.client), nil
+	case <-request.released:
 		err = net.ErrClosed
-	case <-time.After(request.remainingWait):
+	case <-ctx.Done():
+		err = ctx.Err()
+	case <-time.After(maxHandshakeWait - request.waited):
 		err = errNoTurn
 	}
 	s.mu.Lock()
 	wasWaiting := leaveQueue()
 	s.mu.Unlock()
 	if !wasWaiting {
-		s.endTurn() // The turn was granted at the same moment.
+		s.passTurn() // The turn was granted at the same moment.
 	}
-	return err
+	return nil, err
 }
 
 // enqueue adds a handshake to its queue, and grants it a turn at once if one is free. The caller
@@ -116,17 +155,36 @@ func (s *HandshakeScheduler) enqueue(request *turnRequest, granted chan struct{}
 	defer s.mu.Unlock()
 	defer s.grantTurns()
 	if !request.isExcess {
-		return s.regular.push(request.path, granted)
+		return s.regular.push(request, granted)
 	}
 	s.lastExcess = time.Now()
 	if !s.isPacing {
 		s.isPacing = true
 		panics.Go(s.paceExcess)
 	}
-	return s.excess.push(request.path, granted)
+	return s.excess.push(request, granted)
 }
 
-func (s *HandshakeScheduler) endTurn() {
+// startTurn returns the function that ends a granted turn. The turn also ends after maxTurn. A long
+// turn counts as further handshakes of the client, because clients can influence the cost.
+func (s *HandshakeScheduler) startTurn(client string) (end func()) {
+	began := time.Now()
+	chargeAndPass := func() {
+		s.regularLimit.overdraw(client, int(time.Since(began)/turnTimePerHandshake))
+		s.passTurn()
+	}
+	expiry := panics.AfterFunc(maxTurn, chargeAndPass)
+	return func() {
+		if expiry.Stop() {
+			chargeAndPass()
+		} else {
+			s.regularLimit.overdraw(client, int((time.Since(began)-maxTurn)/turnTimePerHandshake))
+		}
+	}
+}
+
+// passTurn gives a turn that has ended to the next waiting handshake.
+func (s *HandshakeScheduler) passTurn() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--
@@ -148,14 +206,15 @@ func (s *HandshakeScheduler) grantTurns() {
 	}
 }
 
-// paceExcess pauses the excess handshakes whenever a timer fires late. After each pause they run for
-// at least delayCheckInterval, so they continue even if other programs cause the delay. paceExcess
-// returns when no excess handshake has arrived for a while, so that an idle process has no timer.
+// paceExcess pauses the excess handshakes whenever a timer is very late. After each pause they run
+// for at least delayCheckInterval, so they continue even if other programs cause the delay.
+// paceExcess returns when no excess handshake has arrived for a while, so that an idle process has
+// no timer.
 func (s *HandshakeScheduler) paceExcess() {
 	for s.continuePacing() {
 		due := time.Now().Add(delayCheckInterval)
 		time.Sleep(delayCheckInterval)
-		if delay := time.Since(due); delay > delayCheckInterval {
+		if delay := time.Since(due); delay > maxHarmlessDelay {
 			s.setExcessPaused(true)
 			time.Sleep(min(pauseFactor*delay, maxPause))
 			s.setExcessPaused(false)

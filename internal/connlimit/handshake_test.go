@@ -1,6 +1,7 @@
 package connlimit
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -69,15 +70,18 @@ func withHandshakeFixture(t *testing.T, test func(t *testing.T, f *handshakeFixt
 		s := f.Handshakes
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if queued := s.regular.turns.Len() + s.excess.turns.Len(); s.running+queued != 0 || s.isPacing {
-			t.Errorf("the idle scheduler has %d turns and %d queues, and isPacing is %t", s.running, queued, s.isPacing)
+		_, hasRegular := s.regular.pop()
+		_, hasExcess := s.excess.pop()
+		if isQueued := hasRegular || hasExcess; s.running != 0 || isQueued || s.isPacing {
+			t.Errorf("the idle scheduler has running=%d, isQueued=%t and isPacing=%t", s.running, isQueued, s.isPacing)
 		}
 	})
 }
 
-func (f *handshakeFixture) connect(remote string) (net.Conn, *Conn) {
+func (f *handshakeFixture) connect(remote string) (*scheduledConn, *Conn) {
 	addr := net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote))
-	return f.ScheduleHandshake(talkativeConn{remote: addr}), f.Admit(addr, func() {})
+	conn := &scheduledConn{Conn: talkativeConn{remote: addr}, ctx: context.Background(), limiter: f.Limiter}
+	return conn, f.Admit(addr, func() {})
 }
 
 // startHandshake reads a ClientHello, computes for the given time and sends a certificate. It
@@ -85,6 +89,7 @@ func (f *handshakeFixture) connect(remote string) (net.Conn, *Conn) {
 func (f *handshakeFixture) startHandshake(remote string, work time.Duration) *Conn {
 	conn, slot := f.connect(remote)
 	f.running.Go(func() {
+		defer conn.finish()
 		_, err := conn.Read(make([]byte, 1))
 		if err == nil {
 			time.Sleep(work)
@@ -138,7 +143,7 @@ func TestFloodDoesNotDelayAnotherClient(t *testing.T) {
 
 func TestHandshakeWithoutATurnIsRejected(t *testing.T) {
 	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
-		const work = maxTurn * 3 / 4
+		const work = turnTimePerHandshake * 3 / 4
 		last := ""
 		for n := range 2 * maxHandshakeWait / work {
 			last = fmt.Sprint("192.0.2.1:", int(n)+1)
@@ -187,19 +192,61 @@ func TestOnlyExcessHandshakesPause(t *testing.T) {
 	})
 }
 
-// A client that makes the server send a HelloRetryRequest must still wait for a turn, because the
-// expensive work comes after its second ClientHello.
-func TestSchedulingEndsWithTheCertificate(t *testing.T) {
-	for responseBytes, wantWait := range map[int]bool{100: true, 1000: false} {
-		withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
-			conn, _ := f.connect("192.0.2.1:1")
-			defer conn.Close()
-			must.Get(conn.Read(make([]byte, 1)))(t)
-			must.Get(conn.Write(make([]byte, responseBytes)))(t)
-			f.startHandshake("192.0.2.1:2", time.Millisecond)
+func TestStartedHandshakeGoesFirstForAFewTurns(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		conn, _ := f.connect("192.0.2.1:1")
+		defer conn.finish()
+		must.Get(conn.Read(make([]byte, 1)))(t)
+		must.Get(conn.Write(nil))(t)
+		for n := range 20 {
+			f.startHandshake(fmt.Sprint("192.0.2.1:", n+2), time.Millisecond)
+		}
+		for turn := range maxPreferredTurns + 1 {
 			began := time.Now()
 			must.Get(conn.Read(make([]byte, 1)))(t)
-			must.Equal(t, time.Since(began) > 0, wantWait, fmt.Sprint("for the wait after ", responseBytes, " bytes"))
-		})
-	}
+			wentFirst := time.Since(began) <= time.Millisecond
+			must.Equal(t, wentFirst, turn < maxPreferredTurns, fmt.Sprint("for turn ", turn))
+		}
+	})
+}
+
+func TestLongTurnsCountAsMoreHandshakes(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		started, _ := f.connect("192.0.2.1:1")
+		defer started.finish()
+		must.Get(started.Read(make([]byte, 1)))(t)
+		must.Get(started.Write(nil))(t)
+		f.startHandshake("192.0.2.1:2", 2*regularBurst*turnTimePerHandshake)
+		f.running.Wait()
+		must.Get(started.Read(make([]byte, 1)))(t)
+		must.Equal(t, started.request.isExcess, true, "for another handshake of the same client")
+	})
+}
+
+func TestHandshakeSizeIsLimited(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		conn, _ := f.connect("192.0.2.1:1")
+		buffer := make([]byte, 2*maxHandshakeBytes)
+		must.Equal(t, must.Get(conn.Read(buffer))(t), maxHandshakeBytes, "as the size of the first read")
+		_, err := conn.Read(buffer)
+		must.Equal(t, errors.Is(err, errHandshakeTooLarge), true, "for the error of the second read")
+		conn.finish()
+		must.Equal(t, must.Get(conn.Read(buffer))(t), len(buffer), "as the size of a read after the handshake")
+	})
+}
+
+func TestFloodAtAnotherPortLeavesAClientRegular(t *testing.T) {
+	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+		isExcessAt := func(l *Limiter, remote string) bool {
+			l.Admit(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(remote)), func() {})
+			return l.newTurnRequest(remote).isExcess
+		}
+		for n := range regularBurst {
+			isExcessAt(f.Limiter, fmt.Sprint("198.51.100.1:", n+1))
+		}
+		must.Equal(t, isExcessAt(f.Limiter, "192.0.2.7:1"), true, "at the flooded port")
+		must.Equal(t, isExcessAt(&Limiter{Handshakes: f.Handshakes}, "192.0.2.7:2"), false, "at another port")
+		f.AddFamiliar("192.0.2.7:7400", "w2")
+		must.Equal(t, isExcessAt(f.Limiter, "192.0.2.7:3"), false, "for a familiar address at the flooded port")
+	})
 }

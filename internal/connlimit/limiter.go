@@ -62,7 +62,7 @@ type Limiter struct {
 	// nil.
 	RequiresAuth func() bool
 
-	// Handshakes is the scheduler that [Limiter.ScheduleHandshake] uses. If it is nil, TLS
+	// Handshakes is the scheduler that [Limiter.ServerHandshake] uses. If it is nil, TLS
 	// handshakes never wait.
 	Handshakes *HandshakeScheduler
 
@@ -108,7 +108,7 @@ type connPool struct {
 func (l *Limiter) Admit(remote net.Addr, evict func()) *Conn {
 	l.mu.Lock()
 	if l.byRemote == nil {
-		l.byRemote, l.familiarAddrs = map[string]*Conn{}, map[netip.Addr]string{}
+		l.byRemote = map[string]*Conn{}
 	}
 	l.admitted++
 	c := &Conn{limiter: l, remote: remote.String(), sequence: l.admitted, evict: evict}
@@ -162,9 +162,7 @@ func (l *Limiter) IdentifyWithShares(remote, owner string, shares int) {
 	var victim *Conn
 	if c := l.byRemote[remote]; c != nil && c.acceptsOwner(owner) {
 		addr := parseRemoteIP(remote)
-		if len(l.familiarAddrs) < maxFamiliarAddrs {
-			l.familiarAddrs[addr] = owner
-		}
+		l.addFamiliarLocked(addr, owner)
 		// Leave the old pool first, because the memory accounting depends on the shares.
 		c.moveToPool(nil, "")
 		c.shares = shares
@@ -177,6 +175,23 @@ func (l *Limiter) IdentifyWithShares(remote, owner string, shares int) {
 		victim = l.pickAuthenticatedVictim(c)
 	}
 	l.unlockAndEvict(victim)
+}
+
+// AddFamiliar makes the IP address of remote (ip:port) familiar, as if owner had authenticated from
+// it. A server calls it after it has authenticated that owner on an outgoing connection.
+func (l *Limiter) AddFamiliar(remote, owner string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.addFamiliarLocked(parseRemoteIP(remote), owner)
+}
+
+func (l *Limiter) addFamiliarLocked(addr netip.Addr, owner string) {
+	if l.familiarAddrs == nil {
+		l.familiarAddrs = map[netip.Addr]string{}
+	}
+	if len(l.familiarAddrs) < maxFamiliarAddrs {
+		l.familiarAddrs[addr] = owner
+	}
 }
 
 // acceptsOwner reports whether identifying the connection as owner changes anything. That is the

@@ -40,19 +40,49 @@ func (p *RateLimiter) reserve(key string, maxWait time.Duration) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	interval := time.Duration(float64(time.Second) / cmp.Or(p.Rate, 200))
 	refilledAt, known := p.refilledAt[key]
 	if !known && (p.refilledAt == nil || len(p.refilledAt) >= maxRateLimitKeys) {
 		// Forgetting all clients bounds the memory and locks none of them out.
 		p.refilledAt = map[string]time.Time{}
 	}
 	// debt is the time until the burst is full again, if this request is counted.
-	debt := max(refilledAt.Sub(now), 0) + interval
-	wait := debt - interval*time.Duration(cmp.Or(p.Burst, 2000))
+	debt := max(refilledAt.Sub(now), 0) + p.interval()
+	wait := debt - p.burstTime()
 	if wait <= maxWait {
 		p.refilledAt[key] = now.Add(debt)
 	}
 	return wait
+}
+
+// overdraw counts more requests for a client that the limiter already knows, even if they exceed
+// its burst. The client's debt grows to at most two bursts.
+func (p *RateLimiter) overdraw(key string, requests int) {
+	if requests <= 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if refilledAt, known := p.refilledAt[key]; known {
+		debt := max(time.Until(refilledAt), 0) + time.Duration(requests)*p.interval()
+		p.refilledAt[key] = time.Now().Add(min(debt, 2*p.burstTime()))
+	}
+}
+
+// isOverdrawn reports whether a client has used more than its burst.
+func (p *RateLimiter) isOverdrawn(key string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Until(p.refilledAt[key]) > p.burstTime()
+}
+
+// interval returns the time in which a client earns one request.
+func (p *RateLimiter) interval() time.Duration {
+	return time.Duration(float64(time.Second) / cmp.Or(p.Rate, 200))
+}
+
+// burstTime returns the time in which a client earns a full burst.
+func (p *RateLimiter) burstTime() time.Duration {
+	return p.interval() * time.Duration(cmp.Or(p.Burst, 2000))
 }
 
 // NetworkKey returns the rate limit key of an unauthenticated client: the network of its IP

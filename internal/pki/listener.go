@@ -25,6 +25,7 @@ const handshakeTimeout = 5 * time.Second
 type Listener struct {
 	net.Listener
 	config    *tls.Config
+	handshake HandshakeFunc
 	onFailure func(remote net.Addr, err error)
 
 	ready  chan *tls.Conn
@@ -33,10 +34,17 @@ type Listener struct {
 	jobs   panics.Jobs
 }
 
-// Listen returns a TLS listener on top of l, and calls onFailure for each failed handshake. It does
-// not limit the number of connections, so l must do that.
-func Listen(l net.Listener, config *tls.Config, onFailure func(remote net.Addr, err error)) *Listener {
-	out := &Listener{Listener: l, config: config, onFailure: onFailure, ready: make(chan *tls.Conn)}
+// HandshakeFunc performs the server side of a TLS handshake on raw, and gives up when ctx ends.
+type HandshakeFunc func(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error)
+
+// Listen returns a TLS listener on top of l, and calls onFailure for each failed handshake. It limits
+// neither the number of connections nor their CPU time, so l and handshake must do that.
+func Listen(
+	l net.Listener, config *tls.Config, handshake HandshakeFunc, onFailure func(remote net.Addr, err error),
+) *Listener {
+	out := &Listener{
+		Listener: l, config: config, handshake: handshake, onFailure: onFailure, ready: make(chan *tls.Conn),
+	}
 	out.ctx, out.cancel = context.WithCancel(context.Background())
 	out.jobs.Loop(out.ctx, out.acceptLoop)
 	return out
@@ -63,8 +71,8 @@ func (l *Listener) acceptLoop() {
 func (l *Listener) completeHandshake(raw net.Conn) {
 	ctx, cancel := context.WithTimeout(l.ctx, handshakeTimeout)
 	defer cancel()
-	conn := tls.Server(raw, l.config)
-	if err := conn.HandshakeContext(ctx); err != nil {
+	conn, err := l.handshake(ctx, raw, l.config)
+	if err != nil {
 		headerErr, isNotTLS := errors.AsType[tls.RecordHeaderError](err)
 		if isNotTLS && headerErr.Conn != nil && isPlaintextHTTP(headerErr.RecordHeader) {
 			_ = raw.SetWriteDeadline(time.Now().Add(time.Second))

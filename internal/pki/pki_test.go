@@ -264,7 +264,8 @@ func TestListener(t *testing.T) {
 	id := newWitnessIdentity(t, ca, "a", WitnessCertLifetime, time.Now())
 	raw := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
 	reasons := make(chan string, 1000)
-	l := Listen((&connlimit.Limiter{MaxUnauthenticated: 64}).WrapListener(raw), id.ServerTLSConfig(),
+	limiter := &connlimit.Limiter{MaxUnauthenticated: 64, Handshakes: &connlimit.HandshakeScheduler{Concurrency: 1}}
+	l := Listen(limiter.WrapListener(raw), id.ServerTLSConfig(), limiter.ServerHandshake,
 		func(_ net.Addr, err error) { reasons <- HandshakeFailureReason(err) })
 	served := make(chan struct{})
 	go func() {

@@ -65,12 +65,14 @@ type Node struct {
 	quorumGap atomic.Pointer[localQuorumGap] // quorumGap is the last long period without a quorum.
 
 	// raft is nil until the startup checks, such as the rollback check, have passed.
-	raft        atomic.Pointer[raft.Raft]
-	raftEnded   chan struct{} // raftEnded is closed when all goroutines of Raft have stopped.
-	raftConfig  raftConfig
-	stalls      stallHistory // stalls holds the recent periods in which this process got no CPU time.
-	starvation  starvationDetector
-	shortestTTL atomic.Pointer[cachedTTL]
+	raft       atomic.Pointer[raft.Raft]
+	raftEnded  chan struct{} // raftEnded is closed when all goroutines of Raft have stopped.
+	raftConfig raftConfig
+	stalls     stallHistory // stalls holds the recent periods in which this process got no CPU time.
+	starvation starvationDetector
+	// lastStarvedLeader is nil until this node has observed a starved Raft leader.
+	lastStarvedLeader atomic.Pointer[starvedLeader]
+	shortestTTL       atomic.Pointer[cachedTTL]
 	// leadership is set from the election on, so it may not be active yet.
 	leadership   atomic.Pointer[leadership]
 	leaderBelief atomic.Pointer[leaderBelief]

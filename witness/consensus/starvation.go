@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorate/quorate/witness/host"
 )
 
 // A witness is starved if it spends much of its time waiting for the CPU. A renewal passes through
@@ -62,11 +64,38 @@ func (d *starvationDetector) isStarved() bool {
 }
 
 // checkStarvation records the delay of a timer, and warns when this witness becomes starved.
+// It is called several times a second, so it also keeps track of a starved Raft leader.
 func (n *Node) checkStarvation(delay time.Duration) {
 	if n.starvation.record(delay) {
 		n.opts.Log.Warn("this witness is short of CPU time, so lease renewals may time out and a failover may be " +
 			"delayed. Check for a connection flood, a low CPU limit, or other busy programs on this machine")
 	}
+	if leader, _ := n.Leader(); leader != "" && n.isStarved(leader) {
+		n.lastStarvedLeader.Store(&starvedLeader{leader, time.Now()})
+	}
+}
+
+// starvedLeader is the observation that a Raft leader was starved.
+type starvedLeader struct {
+	name string
+	at   time.Time
+}
+
+// describeStarvation returns which of the live witnesses are starved. A starved leader still counts
+// for starvationMemory after it has been replaced, because leases may have expired under it.
+func (n *Node) describeStarvation(alive []string, leader string) (starvation host.Starvation) {
+	for _, name := range alive {
+		if n.isStarved(name) {
+			starvation.Witnesses = append(starvation.Witnesses, name)
+		}
+	}
+	last := n.lastStarvedLeader.Load()
+	if slices.Contains(starvation.Witnesses, leader) {
+		starvation.Leader = leader
+	} else if last != nil && last.name != leader && time.Since(last.at) < starvationMemory {
+		starvation.Leader = last.name
+	}
+	return starvation
 }
 
 // isStarved reports whether the named witness is starved. For another witness, the result comes
@@ -75,5 +104,8 @@ func (n *Node) isStarved(name string) bool {
 	if name == n.Name() {
 		return n.starvation.isStarved()
 	}
-	return n.peers.get(name).isStarved
+	n.peers.mu.Lock()
+	defer n.peers.mu.Unlock()
+	peer := n.peers.known[name]
+	return peer != nil && peer.isStarved
 }

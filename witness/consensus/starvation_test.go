@@ -45,12 +45,19 @@ func TestViewShowsStarvedWitnesses(t *testing.T) {
 			follower.recordStall(maxStarvingStall)
 		}
 		time.Sleep(2 * helloInterval)
-		must.Equal(t, fmt.Sprint(lead.View().Starvation), "{["+follower.name+"] false}", "with a starved follower")
+		must.Equal(t, fmt.Sprint(lead.View().Starvation), "{["+follower.name+"] }", "with a starved follower")
 
 		time.Sleep(starvationMemory)
 		for range starvationThreshold / maxStarvingStall {
 			lead.recordStall(maxStarvingStall)
 		}
-		must.Equal(t, fmt.Sprint(lead.View().Starvation), "{["+lead.name+"] true}", "with a starved leader")
+		must.Equal(t, fmt.Sprint(lead.View().Starvation), "{["+lead.name+"] "+lead.name+"}", "with a starved leader")
+
+		time.Sleep(2 * helloInterval)
+		l.measureLeaderReplacement(t, l.net.Isolate)
+		successor := l.leader()
+		must.Equal(t, successor.View().Starvation.Leader, lead.name, "just after the election")
+		time.Sleep(starvationMemory)
+		must.Equal(t, fmt.Sprint(successor.View().Starvation), "{[] }", "long after the election")
 	})
 }

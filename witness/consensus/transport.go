@@ -321,8 +321,8 @@ func (p *transport) acceptHandshake(c *trackedConn) (net.Conn, byte, handshake, 
 		// A client certificate is required whatever the configuration says, because it is the only
 		// proof that a peer is a witness.
 		cfg.ClientAuth = tls.RequireAndVerifyClientCert
-		tc := tls.Server(p.limiter.ScheduleHandshake(c), cfg)
-		if err := tc.Handshake(); err != nil {
+		tc, err := p.limiter.ServerHandshake(context.Background(), c, cfg)
+		if err != nil {
 			return nil, 0, handshake{}, fmt.Errorf("the TLS handshake failed: %w", err)
 		}
 		conn = tc
@@ -475,6 +475,8 @@ func (p *transport) initiateHandshake(c *trackedConn, kind byte, name string) (n
 		return nil, fmt.Errorf("this address belongs to witness %q, not to the expected witness. "+
 			"Correct the peer addresses", remote.From)
 	}
+	// After a restart, the peer's own connections must not compete with a flood of other ones.
+	p.limiter.AddFamiliar(c.RemoteAddr().String(), remote.From)
 	return conn, p.acceptPeer(kind, &remote)
 }
 

@@ -48,12 +48,7 @@ func (n *Node) View() witness.View {
 			view.Unresponsive = append(view.Unresponsive, peer.Name)
 		}
 	}
-	for _, name := range view.Alive {
-		if n.isStarved(name) {
-			view.Starvation.Witnesses = append(view.Starvation.Witnesses, name)
-			view.Starvation.IncludesLeader = view.Starvation.IncludesLeader || name == leader
-		}
-	}
+	view.Starvation = n.describeStarvation(view.Alive, leader)
 	if measured := n.detection.Load(); measured != nil {
 		view.MeasuredDetection = *measured
 	}

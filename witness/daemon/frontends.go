@@ -178,7 +178,7 @@ func (p *components) openHTTP() error {
 	p.HTTPAddr = listener.Addr().String()
 	listener = limiter.WrapListener(p.liveness.Sockets.WrapListener(p.liveness.Overload.WrapListener(listener)))
 	if !p.cfg.isPlaintext(portHTTP) {
-		listener = pki.Listen(limiter.ScheduleHandshakes(listener), p.cfg.identity.ServerTLSConfig("h2", "http/1.1"),
+		listener = pki.Listen(listener, p.cfg.identity.ServerTLSConfig("h2", "http/1.1"), limiter.ServerHandshake,
 			func(from net.Addr, err error) { p.rejected.RecordConn(portHTTP, from, err) })
 	}
 	p.serverWorkers = append(p.serverWorkers, func(ctx context.Context) error {

@@ -186,7 +186,7 @@ func (s *Server) wrapListener() net.Listener {
 	}
 	config := s.TLS.Clone()
 	config.NextProtos = []string{"h2", "http/1.1"}
-	return pki.Listen(s.Limiter.ScheduleHandshakes(counting), config, func(remote net.Addr, err error) {
+	return pki.Listen(counting, config, s.Limiter.ServerHandshake, func(remote net.Addr, err error) {
 		s.Log.Debug("etcd API: TLS handshake failed", "remote", remote, "err", err)
 		if s.OnHandshakeError != nil {
 			s.OnHandshakeError(remote, err)

@@ -40,8 +40,9 @@ type Presence struct {
 type Starvation struct {
 	// Witnesses lists the starved witnesses among [Presence.Alive].
 	Witnesses []string
-	// IncludesLeader is set if the Raft leader is starved, which delays every lease renewal.
-	IncludesLeader bool
+	// Leader names the Raft leader if it is starved, which delays every lease renewal. Shortly after
+	// an election, it also names a starved previous leader. Otherwise it is "".
+	Leader string
 }
 
 // defaultDetectionTime applies to a link that has not been measured.

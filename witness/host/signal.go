@@ -350,13 +350,15 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
 		}
 	}
-	if len(v.Starvation.Witnesses) > 0 && !v.hasStoppedResponding(host) {
-		for _, witness := range v.Starvation.Witnesses {
+	switch starved := v.Starvation; {
+	case starved.Leader == "" && len(starved.Witnesses) == 0, v.hasStoppedResponding(host):
+	case starved.Leader != "":
+		overloads = append(overloads, fmt.Sprintf("The Raft leader %s was short of CPU time", starved.Leader))
+		listening = nil
+	default:
+		for _, witness := range starved.Witnesses {
 			overloads = append(overloads, fmt.Sprintf("Witness %s was short of CPU time", witness))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == witness })
-		}
-		if v.Starvation.IncludesLeader {
-			listening = nil
 		}
 	}
 	hasListeningMajority := len(listening) > len(v.Voters)/2

@@ -54,7 +54,7 @@ func addUnblockSteps(view cluster.View, builder *cluster.RemediationBuilder, rul
 			"witnessctl fence off "+hostName+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.RuleHeard:
 		builder.AddStep("the witnesses are not serving all requests "+
-			"from "+hostName+", so they cannot tell whether the primary is really down. Find and stop whatever is "+
+			"from "+hostName+". They cannot tell whether the primary is really down. Find and stop whatever is "+
 			"overloading them. The failover is blocked until shortly after the overload ends. To fail over sooner, "+
 			"power off the primary's host, but only if you are sure that "+c.Primary+" serves no clients:",
 			"",

@@ -1,6 +1,7 @@
 package fence
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -32,7 +33,9 @@ func TestWhenStarvationBlocksFencing(t *testing.T) {
 			view := host.View{State: &c.State().Inventory}
 			view.Now, view.Voters, view.Alive = c.State().Now, all, test.alive
 			view.Starvation.Witnesses = test.starved
-			view.Starvation.IncludesLeader = len(test.starved) > 0 && test.starved[0] == "w1"
+			if slices.Contains(test.starved, "w1") {
+				view.Starvation.Leader = "w1"
+			}
 			if !test.isBehindFirewall {
 				view.MeasuredDetection = func(string) time.Duration { return time.Second }
 			}

@@ -179,7 +179,7 @@ func (s *Server) startServing(ctx context.Context) {
 	s.cannotListen = false
 	listener = s.Limiter.WrapListener(listener)
 	if s.TLS != nil {
-		listener = pki.Listen(s.Limiter.ScheduleHandshakes(listener), s.TLS, s.OnHandshakeError)
+		listener = pki.Listen(listener, s.TLS, s.Limiter.ServerHandshake, s.OnHandshakeError)
 	}
 	ctx, endSessions := context.WithCancel(ctx)
 	s.closePort = func() {

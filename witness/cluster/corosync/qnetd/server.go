@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -114,6 +115,10 @@ func (s *Server) Open() error {
 	s.connLimiter.MaxUnauthenticated = cmp.Or(s.Limits.Unauthenticated, 2048)
 	s.connLimiter.MaxAuthenticated = s.Limits.Clients
 	s.connLimiter.Handshakes = s.Handshakes
+	s.connLimiter.IsConfiguredAddr = func(addr netip.Addr) bool {
+		_, isConfigured := s.Node.State().HostByAddress(addr.String())
+		return isConfigured
+	}
 	s.connLimiter.OnReject = func(remote, _, why string) { s.recordRejection(remote, why) }
 	s.expirer.node = s.Node
 	s.expirer.log = s.Log

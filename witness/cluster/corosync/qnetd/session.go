@@ -301,10 +301,10 @@ func (c *session) send(m wire.Message) {
 // reader goroutine, so nothing else reads meanwhile. The writer switches to TLS under mu.
 func (c *session) startTLS() error {
 	c.tlsTransport = &finConn{Conn: c.raw}
-	conn := tls.Server(c.server.connLimiter.ScheduleHandshake(c.tlsTransport), c.server.TLS.Config)
 	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
 	defer cancel()
-	if err := conn.HandshakeContext(ctx); err != nil {
+	conn, err := c.server.connLimiter.ServerHandshake(ctx, c.tlsTransport, c.server.TLS.Config)
+	if err != nil {
 		return err
 	}
 	c.mu.Lock()
