@@ -36,8 +36,9 @@ func (l *Limiter) ServerHandshake(ctx context.Context, raw net.Conn, config *tls
 	return conn, nil
 }
 
-// scheduledConn holds a turn from the return of a read until the next read or write, which is when
-// the TLS server computes. A slow client thus holds no turn while the server waits for it.
+// scheduledConn holds a turn from the return of a read until the next read, which is when the TLS
+// server computes. A slow client thus holds no turn while the server waits for it. The writes of a
+// handshake fit into the socket's buffer, so they do not end the turn.
 //
 // Until finish is called, only the goroutine of the handshake may read or write. After that,
 // scheduledConn passes all calls through.
@@ -76,7 +77,6 @@ func (c *scheduledConn) Read(p []byte) (int, error) {
 // Write implements net.Conn.
 func (c *scheduledConn) Write(p []byte) (int, error) {
 	if !c.isFinished.Load() && c.request != nil {
-		c.releaseTurn()
 		c.request.hasResponded = true
 	}
 	return c.Conn.Write(p)

@@ -170,15 +170,14 @@ func (s *HandshakeScheduler) enqueue(request *turnRequest, granted chan struct{}
 func (s *HandshakeScheduler) startTurn(client string) (end func()) {
 	began := time.Now()
 	chargeAndPass := func() {
-		s.regularLimit.overdraw(client, int(time.Since(began)/turnTimePerHandshake))
+		// The charge is capped, because a stall of this process is not the client's fault.
+		s.regularLimit.overdraw(client, int(min(time.Since(began), maxTurn)/turnTimePerHandshake))
 		s.passTurn()
 	}
 	expiry := panics.AfterFunc(maxTurn, chargeAndPass)
 	return func() {
 		if expiry.Stop() {
 			chargeAndPass()
-		} else {
-			s.regularLimit.overdraw(client, int((time.Since(began)-maxTurn)/turnTimePerHandshake))
 		}
 	}
 }

@@ -210,16 +210,35 @@ func TestStartedHandshakeGoesFirstForAFewTurns(t *testing.T) {
 	})
 }
 
+// One long turn may be a stall of the server, so only several of them lower the client's priority.
 func TestLongTurnsCountAsMoreHandshakes(t *testing.T) {
+	for longTurns, wantExcess := range map[int]bool{1: false, 4: true} {
+		withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+			started, _ := f.connect("192.0.2.1:1")
+			defer started.finish()
+			must.Get(started.Read(make([]byte, 1)))(t)
+			started.releaseTurn()
+			for n := range longTurns {
+				f.startHandshake(fmt.Sprint("192.0.2.1:", n+2), 5*maxTurn)
+			}
+			f.running.Wait()
+			must.Get(started.Read(make([]byte, 1)))(t)
+			must.Equal(t, started.request.isExcess, wantExcess, fmt.Sprint("after ", longTurns, " long turns"))
+		})
+	}
+}
+
+// The server may process buffered data after a write, without another read.
+func TestWriteKeepsTheTurn(t *testing.T) {
 	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
-		started, _ := f.connect("192.0.2.1:1")
-		defer started.finish()
-		must.Get(started.Read(make([]byte, 1)))(t)
-		must.Get(started.Write(nil))(t)
-		f.startHandshake("192.0.2.1:2", 2*regularBurst*turnTimePerHandshake)
-		f.running.Wait()
-		must.Get(started.Read(make([]byte, 1)))(t)
-		must.Equal(t, started.request.isExcess, true, "for another handshake of the same client")
+		conn, _ := f.connect("192.0.2.1:1")
+		defer conn.finish()
+		must.Get(conn.Read(make([]byte, 1)))(t)
+		must.Get(conn.Write(nil))(t)
+		f.startHandshake("192.0.2.1:2", 0)
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		must.Equal(t, len(f.completed), 0, "as the number of other handshakes during the turn")
 	})
 }
 

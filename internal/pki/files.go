@@ -22,6 +22,9 @@ func ServerConfigFromFiles(cert, key string) (*tls.Config, error) {
 // of the CAs in a PEM file.
 func RequireClientCerts(c *tls.Config, file string) error {
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
+	// A session ticket would contain the client's chain twice. After a restart, a client would send
+	// that ticket and then its chain again, which can exceed the size limit of a handshake.
+	c.SessionTicketsDisabled = true
 	pem, err := os.ReadFile(file)
 	if err == nil && !c.ClientCAs.AppendCertsFromPEM(pem) {
 		return fmt.Errorf("%s contains no certificate in PEM format", file)

@@ -150,8 +150,9 @@ func (v View) pollWitnessLossStep(run *Run, e *recovery.Execution, step *recover
 // drill's duration has passed and all clusters are healthy. Until then, it returns nil. A drill that
 // is shorter than settleTime thus continues while a member is still reconnecting.
 func (v View) pollServeStep(run *Run, e *recovery.Execution, step *recovery.Step) entry.Command {
-	hasSettled := v.Elapsed.Sub(step.Started) > settleTime
-	hasDurationPassed := v.Elapsed.Sub(e.Step(StepLeave).Started) >= run.Duration
+	// The step starts when the witness is observed to be offline, so only this time is evidence.
+	offlineFor := v.Elapsed.Sub(step.Started)
+	hasSettled, hasDurationPassed := offlineFor > settleTime, offlineFor >= run.Duration
 	if !hasSettled && !hasDurationPassed {
 		return nil
 	}
@@ -175,7 +176,7 @@ func (v View) pollServeStep(run *Run, e *recovery.Execution, step *recovery.Step
 // MaxOutage returns the longest time for which a witness-loss drill may need its witness to be
 // offline. Besides the drill's duration, it allows for the time in which the other witnesses notice
 // the outage, and for the time that members get to reconnect.
-func (r *Run) MaxOutage() time.Duration { return max(r.Duration, leaveTimeout+settleTime) }
+func (r *Run) MaxOutage() time.Duration { return leaveTimeout + max(r.Duration, settleTime) }
 
 const (
 	// leaveTimeout is the time that a witness gets to go offline, as the others see it.
@@ -198,7 +199,7 @@ func (v View) checkClustersHealthy() error {
 // endServeStep returns the command that ends the period without a witness successfully. The commit
 // of this command is itself the evidence that the other witnesses still have a quorum.
 func (v View) endServeStep(e *recovery.Execution, step *recovery.Step) entry.Command {
-	offlineFor := v.Elapsed.Sub(e.Step(StepLeave).Started).Truncate(time.Second)
+	offlineFor := v.Elapsed.Sub(step.Started).Truncate(time.Second)
 	count := 0
 	for range v.DrillState.clusters.Clusters() {
 		count++

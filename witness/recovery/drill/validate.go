@@ -17,8 +17,8 @@ const (
 	maxWindows = 100 // The limit applies separately to a drill's windows and its blackout windows.
 	maxTexts   = 10  // The limit applies separately to objectives, assumptions and third parties.
 
-	// minOfflineTime is the time that the other witnesses need to notice that a witness is offline,
-	// and then to show that they work without it.
+	// minOfflineTime is the time that the other witnesses need to show that they work without the
+	// witness that is offline.
 	minOfflineTime = 10 * time.Second
 )
 
