@@ -50,11 +50,45 @@ type dialAttempt struct {
 	err    error
 }
 
-// connectToAny dials the targets until one responds, all refuse, or the timeout has passed.
+// silenceCounter measures how long a host has not responded, as the sum of a series of waits.
 //
-// Only the time in which this process ran on schedule counts as silence. A witness that is starved
-// of CPU may not have sent its attempts or read their responses, and must not blame the host. Such
-// a witness may never run for a whole retry interval, so after a stall it counts in shorter steps.
+// Only the waits that end on schedule count. A witness that is starved of CPU may not have sent its
+// attempts or read their responses, and must not blame the host. Such a witness may never run for a
+// whole retry interval, so the waits are shorter after a stall.
+type silenceCounter struct {
+	total time.Duration
+	wait  time.Duration // wait is the length of the current wait, which ends at due.
+	due   time.Time
+	// shortWaitsLeft is positive until the process has run for a retry interval without a stall.
+	shortWaitsLeft int
+}
+
+func (c *silenceCounter) hasStalledRecently() bool { return c.shortWaitsLeft > 0 }
+
+// startWait starts the next wait, which lasts for at most limit.
+func (c *silenceCounter) startWait(limit time.Duration) {
+	c.wait = limit
+	if c.hasStalledRecently() {
+		c.wait = min(limit, shortWait)
+	}
+	c.due = time.Now().Add(c.wait)
+}
+
+// endWait counts the current wait if it has ended on schedule.
+func (c *silenceCounter) endWait() {
+	if c.hasStalledRecently() {
+		runtime.Gosched() // The delay then includes the wait that the attempts have too.
+		c.shortWaitsLeft--
+	}
+	if onSchedule := time.Since(c.due) < retryInterval/2; onSchedule {
+		c.total += c.wait
+	} else {
+		c.shortWaitsLeft = int(retryInterval / shortWait)
+	}
+}
+
+// connectToAny dials the targets until one responds, all refuse, or the host has been silent for the
+// timeout. Time in which this process was stalled does not count. See silenceCounter.
 func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResponse {
 	if len(req.targets) == 0 {
 		return probeResponse{}
@@ -69,13 +103,12 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan dialAttempt)
-	// shortWaitsLeft is positive until the process has run for a retry interval without a stall.
-	var shortWaitsLeft int
+	var silence silenceCounter
 	var lastAttempt time.Time
 	start := func(targets ...string) {
 		lastAttempt = time.Now()
 		withTimeout := context.WithTimeout
-		if shortWaitsLeft > 0 {
+		if silence.hasStalledRecently() {
 			withTimeout = withAwakeTimeout // Another stall must not discard a response.
 		}
 		for _, target := range targets {
@@ -90,11 +123,9 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 		}
 	}
 
-	var silence time.Duration
 	var cause error = os.ErrDeadlineExceeded
 	refused := map[string]bool{}
-	wait := min(req.retry, req.timeout)
-	due := time.Now().Add(wait)
+	silence.startWait(min(req.retry, req.timeout))
 	start(req.preferred)
 	for retries := 0; ; {
 		select {
@@ -107,12 +138,12 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 			case result.err == nil, isRefusal && req.refusalIsResponse:
 				// The duration is capped, so that a stall of this process does not count as a slow
 				// link.
-				roundTrip := min(result.took, silence+req.retry)
+				roundTrip := min(result.took, silence.total+req.retry)
 				return probeResponse{
 					target:    result.target,
 					accepted:  result.err == nil,
 					roundTrip: roundTrip,
-					gap:       silence,
+					gap:       silence.total,
 				}
 			case r.Overload.RecordError(result.err):
 				return probeResponse{} // This witness lacks resources, which says nothing about the host.
@@ -129,32 +160,20 @@ func (r *Reporter) connectToAny(ctx context.Context, req probeRequest) probeResp
 				cause = result.err
 			}
 
-		case <-time.After(time.Until(due)):
-			wasShortWait := shortWaitsLeft > 0
-			if wasShortWait {
-				runtime.Gosched() // The delay then includes the wait that the attempts have too.
-				shortWaitsLeft--
-			}
-			if onSchedule := time.Since(due) < retryInterval/2; onSchedule {
-				silence += wait
-			} else {
-				shortWaitsLeft = int(retryInterval / shortWait)
-			}
-			if silence >= req.timeout {
+		case <-time.After(time.Until(silence.due)):
+			isRetryDue := !silence.hasStalledRecently() || time.Since(lastAttempt) >= req.retry
+			silence.endWait()
+			if silence.total >= req.timeout {
 				return probeResponse{err: cause}
 			}
-			if !wasShortWait || time.Since(lastAttempt) >= req.retry {
+			if isRetryDue {
 				start(req.preferred)
 				if retries%otherTargetsEvery == 0 {
 					start(others...)
 				}
 				retries++
 			}
-			wait = min(req.retry, req.timeout-silence)
-			if shortWaitsLeft > 0 {
-				wait = min(wait, shortWait)
-			}
-			due = time.Now().Add(wait)
+			silence.startWait(min(req.retry, req.timeout-silence.total))
 		}
 	}
 }
