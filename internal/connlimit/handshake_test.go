@@ -72,9 +72,9 @@ func withHandshakeFixture(t *testing.T, test func(t *testing.T, f *handshakeFixt
 		defer s.mu.Unlock()
 		_, hasRegular := s.regular.pop()
 		_, hasExcess := s.excess.pop()
-		if isQueued := hasRegular || hasExcess; s.running != 0 || isQueued || s.isPacing {
-			t.Errorf("the idle scheduler has running=%d, isQueued=%t and isPacing=%t", s.running, isQueued, s.isPacing)
-		}
+		must.Equal(t, s.running, 0, "as the number of turns in an idle scheduler")
+		must.Equal(t, hasRegular || hasExcess, false, "for a waiting handshake in an idle scheduler")
+		must.Equal(t, s.isPacing, false, "for the timer of an idle scheduler")
 	})
 }
 

@@ -135,6 +135,15 @@ func (wc *WitnessCluster) MaxMemoryMiB(t testing.TB, field string) float64 {
 	return slices.Max(Map(wc.Nodes, func(n *Node) float64 { return n.MemoryMiB(t, field) }))
 }
 
+// CountInLogs returns how often the text occurs in the logs of all nodes.
+func (wc *WitnessCluster) CountInLogs(t testing.TB, text string) (count int) {
+	t.Helper()
+	for _, n := range wc.Nodes {
+		count += strings.Count(ReadFile(t, n.LogPath), text)
+	}
+	return count
+}
+
 // CPUSeconds returns the user and system CPU time that the process has used, in seconds.
 func (p *Process) CPUSeconds(t testing.TB) float64 {
 	t.Helper()

@@ -4,7 +4,6 @@ package scale
 
 import (
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -25,12 +24,12 @@ func TestOverload(t *testing.T) {
 			c := newBenchCluster(t, software, clusters)
 			results := runActiveClusters(c, clusters, func([]*fakepatroni.Member, func()) measurements {
 				const elected = "this witness is now the Raft leader"
-				before := c.countInLogs(elected)
+				before := float64(c.CountInLogs(c.t, elected))
 				c.starveWitnesses(time.Minute)
 				lab.Sleep(t, loopWait)
 				return measurements{
-					"elections":  c.countInLogs(elected) - before,
-					"power-offs": c.countInLogs("event=planned-fence-off"),
+					"elections":  float64(c.CountInLogs(c.t, elected)) - before,
+					"power-offs": float64(c.CountInLogs(c.t, "event=planned-fence-off")),
 				}
 			})
 			t.Log(results)
@@ -64,12 +63,4 @@ func (c *benchCluster) starveWitnesses(period time.Duration) {
 		})
 	}
 	group.Wait()
-}
-
-// countInLogs returns how often the text occurs in the logs of all nodes.
-func (c *benchCluster) countInLogs(text string) (count float64) {
-	for _, n := range c.Nodes {
-		count += float64(strings.Count(lab.ReadFile(c.t, n.LogPath), text))
-	}
-	return count
 }

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -114,7 +113,7 @@ func startScenario(t *testing.T, scenario tenantScenario) *tenantRun {
 	if scenario.cpuFactor > 0 {
 		r.limitCPU(scenario.cpuFactor)
 	}
-	electionsBefore := r.countInLogs(electedMessage)
+	electionsBefore := r.CountInLogs(r.t, electedMessage)
 	rejections := map[string]*atomic.Int64{}
 	for _, attack := range tenantAttacks {
 		if scenario.attack != attack.name && scenario.attack != "all" {
@@ -180,17 +179,9 @@ const electedMessage = "this witness is now the Raft leader"
 
 // checkNoElection fails the test if a Raft leader has been elected since the attack began.
 func (r *tenantRun) checkNoElection() {
-	if elections := r.countInLogs(electedMessage) - r.electionsBefore; elections > 0 {
+	if elections := r.CountInLogs(r.t, electedMessage) - r.electionsBefore; elections > 0 {
 		r.t.Errorf("the witnesses elected a new Raft leader %d times", elections)
 	}
-}
-
-// countInLogs returns how often the text occurs in the logs of all witnesses.
-func (r *accessFixture) countInLogs(text string) (count int) {
-	for _, n := range r.Nodes {
-		count += strings.Count(lab.ReadFile(r.t, n.LogPath), text)
-	}
-	return count
 }
 
 // limitCPU measures the CPU use of the busiest witness, and limits each witness to a multiple of it.

@@ -46,7 +46,7 @@ func TestStarvedWitnessesFenceOnlyDeadHosts(t *testing.T) {
 		return dead.members[1].PrimarySince.Load() != 0
 	})
 	lab.WaitFor(t, lab.DefaultTimeout, "a decision about the silent primary", func() bool {
-		return silent.poweredOff[0].Load() || r.countInLogs("was short of CPU time") > 0
+		return silent.poweredOff[0].Load() || r.CountInLogs(t, "was short of CPU time") > 0
 	})
 	if silent.poweredOff[0].Load() {
 		t.Fatal("the starved witnesses powered off a host that responds to their probes")
