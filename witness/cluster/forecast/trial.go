@@ -95,7 +95,7 @@ func runTrial(v witness.View, c *cluster.Cluster, scenario, member string) *tria
 
 // newTrial returns a trial for the failure of a member. The caller must set the failure.
 func newTrial(v witness.View, c *cluster.Cluster, member string) *trial {
-	// Starvation passes within seconds. Repeating all trials for it would only add to the load.
+	// Trials assume enough CPU time. Repeating them all on a starved witness would add to its load.
 	v.Starvation = host.Starvation{}
 	t := &trial{View: v, before: v, original: c, model: modelOf(c), member: member}
 	t.outcome = Unknown
