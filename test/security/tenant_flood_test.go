@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // TestTenantFloodsOnSlowWitnesses sends connection floods to witnesses that may use only 1.5 times
@@ -33,7 +34,7 @@ func TestTenantFloodsOnSlowWitnesses(t *testing.T) {
 // TestStarvedWitnessesFenceOnlyDeadHosts checks safety rule 10 for witnesses that get no CPU time
 // for most of each second. They cannot tell whether a primary that still responds to probes has
 // stopped renewing its lease, or whether its requests are stuck. They must not fence it until they
-// have recovered. A dead primary must be replaced without that delay.
+// have recovered, and the status must show that. A dead primary must be replaced without that delay.
 func TestStarvedWitnessesFenceOnlyDeadHosts(t *testing.T) {
 	r := startScenario(t, tenantScenario{pairs: 1, ttl: 6 * time.Second, attack: "none"})
 	silent, dead := r.pairs[0], r.pairs[1]
@@ -51,6 +52,7 @@ func TestStarvedWitnessesFenceOnlyDeadHosts(t *testing.T) {
 	if silent.poweredOff[0].Load() {
 		t.Fatal("the starved witnesses powered off a host that responds to their probes")
 	}
+	r.waitForWitnessHealth("partial witness-overloaded")
 
 	endStarvation()
 	lab.WaitFor(t, lab.DefaultTimeout, "a successor for the silent primary", func() bool {
@@ -58,6 +60,23 @@ func TestStarvedWitnessesFenceOnlyDeadHosts(t *testing.T) {
 	})
 	if !silent.poweredOff[0].Load() {
 		t.Error("the silent primary was replaced without a power-off")
+	}
+	r.waitForWitnessHealth("protected ready")
+}
+
+// waitForWitnessHealth waits until each witness reports the given status and cause for the witness
+// cluster.
+func (r *accessFixture) waitForWitnessHealth(want string) {
+	r.t.Helper()
+	for i := range r.httpAddrs {
+		r.eventually("the witness health "+want, func() error {
+			var overview adminapi.Overview
+			if err := r.admin.atWitness(i).checkStatus(200, "GET", "/v1/overview", "", &overview); err != nil {
+				return err
+			}
+			h := overview.WitnessHealth
+			return lab.ErrorUnless(string(h.Status)+" "+h.Cause == want, h.Reason)
+		})
 	}
 }
 

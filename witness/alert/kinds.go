@@ -24,6 +24,7 @@ const (
 	CertificateExpiring     = "certificate-expiring"
 	WitnessHardware         = "witness-hardware"
 	WitnessQuotaHigh        = "witness-quota-high"
+	WitnessOverloaded       = "witness-overloaded"
 	ClientRejected          = "client-rejected"
 	WitnessBackupStale      = "witness-backup-stale"
 	AuditLogFailing         = "audit-log-failing"
@@ -319,6 +320,23 @@ var witnessKinds = []Kind{
 		Steps: "Run `witnessctl status` to see which quota is affected.\n" +
 			"If one client causes the usage, stop that client. Otherwise, give the witness more resources. " +
 			"See docs/reference/limits.md.",
+	},
+	{
+		ID:          WitnessOverloaded,
+		Severity:    Warning,
+		NotifyAfter: time.Minute,
+		Title:       "a witness is severely short of CPU time",
+		IfIgnored:   "a failover may be delayed until the witness recovers",
+		Impact: "Lease renewals can time out, so a healthy primary can appear to be down. The witnesses therefore " +
+			"delay automatic fencing if the Raft leader is affected, or if no majority of unaffected witnesses " +
+			"is left. They skip the delay only for a host that has stopped responding to their network checks.",
+		LikelyCauses: "The witness is receiving a connection flood, or its CPU limit is too low. Other programs " +
+			"may also be using the CPU of its machine.",
+		Clears: "15 to 30 seconds after the witnesses have recovered",
+		Steps: "Run `witnessctl status` to see which witnesses are affected.\n" +
+			"Block the source of a flood in a firewall, or give the witnesses more CPU time.\n" +
+			"If a failover is delayed, first confirm that the primary is down or hung. Then run " +
+			"`witnessctl fence off HOST --reason TEXT`. See docs/reference/limits.md.",
 	},
 	{
 		ID:        ClientRejected,

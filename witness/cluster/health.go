@@ -40,7 +40,7 @@ func (v View) Health(cluster string) health.Health {
 	if h.Scenarios == (health.ScenarioOutcomes{}) {
 		h.Scenarios = v.defaultOutlook(c, &h)
 	}
-	h = withResidency(c, h)
+	h = v.Starvation.AdjustHealth(withResidency(c, h))
 	if site := v.lostSite(c); site != "" {
 		h.Reason = fmt.Sprintf("site %s is unreachable. Failover status: %s", site, h.Reason)
 	}

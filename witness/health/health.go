@@ -68,6 +68,7 @@ const (
 	CauseUnknownSite           = "unknown-site"
 	CauseApplyLag              = "apply-lag"
 	CauseResidency             = "residency"
+	CauseWitnessOverloaded     = "witness-overloaded"
 )
 
 // These are the causes of all other statuses. [Causes] describes them.
@@ -187,6 +188,11 @@ var Causes = []CauseInfo{
 			"the data residency rules for a missing member, because its location is unknown",
 		"if the primary is in the wrong jurisdiction, switch over to a member in an allowed one. " +
 			"If a member is not listed, add it to the cluster's `members`",
+	},
+	{
+		CauseWitnessOverloaded, Partial,
+		"a witness is severely short of CPU time. A failover may be delayed until the witness recovers",
+		"check the witness for a connection flood, a low CPU limit, or other busy programs",
 	},
 	{
 		CauseUnfenced, Unfenced,

@@ -36,15 +36,6 @@ type Presence struct {
 	Starvation Starvation
 }
 
-// Starvation describes the witnesses that have recently spent much of their time waiting for the CPU.
-type Starvation struct {
-	// Witnesses lists the starved witnesses among [Presence.Alive].
-	Witnesses []string
-	// Leader names the Raft leader if it is starved, which delays every lease renewal. Shortly after
-	// an election, it also names a starved previous leader. Otherwise it is "".
-	Leader string
-}
-
 // defaultDetectionTime applies to a link that has not been measured.
 const defaultDetectionTime = 4 * time.Second
 

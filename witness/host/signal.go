@@ -351,7 +351,7 @@ func CheckNotRejected(v View, host string) (bool, health.Finding) {
 		}
 	}
 	switch starved := v.Starvation; {
-	case starved.Leader == "" && len(starved.Witnesses) == 0, v.hasStoppedResponding(host):
+	case !starved.Any(), v.hasStoppedResponding(host):
 	case starved.Leader != "":
 		overloads = append(overloads, fmt.Sprintf("The Raft leader %s was short of CPU time", starved.Leader))
 		listening = nil

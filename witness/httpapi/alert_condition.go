@@ -83,7 +83,10 @@ func isConditionVisible(c *alert.Condition, canRead func(cluster, host string) b
 	if c.Subject == alert.Subject(alert.WitnessDown, "") {
 		return true
 	}
-	witnessKinds := []string{alert.NoQuorum, alert.MembershipChangePending, alert.WitnessCount, alert.WitnessPlacement}
+	witnessKinds := []string{
+		alert.NoQuorum, alert.MembershipChangePending, alert.WitnessCount, alert.WitnessPlacement,
+		alert.WitnessOverloaded,
+	}
 	return slices.Contains(witnessKinds, c.Kind)
 }
 

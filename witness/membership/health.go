@@ -11,9 +11,9 @@ import (
 )
 
 // WitnessHealth returns the health of the witness cluster itself: it has no quorum, would lose its
-// quorum with one more failure, or is ready. A witness that is impaired, which means that it is
-// known to be unhealthy, counts as down even if it responds. The result includes the next steps for
-// the operator.
+// quorum with one more failure, is short of CPU time, or is ready. A witness that is impaired, which
+// means that it is known to be unhealthy, counts as down even if it responds. The result includes
+// the next steps for the operator.
 func (v View) WitnessHealth() health.Health {
 	unreachable, impaired := v.Unavailable()
 	voters := len(v.Voters)
@@ -50,8 +50,9 @@ func (v View) WitnessHealth() health.Health {
 		}
 		return h
 	}
-	return health.New("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s",
+	ready := health.New("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s",
 		formatHealthyCount(alive, voters, impaired), spare, formatImpairments(impaired))
+	return v.Starvation.AdjustHealth(ready)
 }
 
 // promotionRemedies returns a step that promotes each non-voting witness that has not been removed.

@@ -17,8 +17,8 @@ import (
 
 var stateMetrics = map[string]metric{
 	"witness_cluster_health": newGauge(
-		"Health status of the witness cluster. The value is 0 if protected, 3 if unprotected (quorum is at risk) "+
-			"and 7 if down.", "status", "cause",
+		"Health status of the witness cluster. The value is 0 if protected, 1 if partial (a witness is short of "+
+			"CPU time), 3 if unprotected (quorum is at risk) and 7 if down.", "status", "cause",
 	),
 	"witness_healthy": newGauge("1 if the witness is reachable and can store the Raft log. Each witness reports its "+
 		"own view of all witnesses. If the value is 0, the cause label gives the reason.", "witness", "cause"),

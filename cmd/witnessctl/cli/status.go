@@ -206,11 +206,14 @@ func writeStatusSummary(w io.Writer, s *adminapi.StatusBody) {
 }
 
 // isInHeadline reports whether the first line of the status, which shows h, already describes the
-// condition. That is the case for the partial protection of the cluster in that line, and for a
-// severe condition of that cluster whose text starts with the same status.
+// condition. That is the case for overloaded witnesses, for the partial protection of the cluster
+// in that line, and for a severe condition of that cluster whose text starts with the same status.
 func isInHeadline(h *health.Health, condition *api.Condition) bool {
 	if condition.Kind == alert.Partial {
 		return condition.Cluster == h.Cluster && h.Status == health.Partial
+	}
+	if condition.Kind == alert.WitnessOverloaded {
+		return h.Cause == health.CauseWitnessOverloaded
 	}
 	isSameCluster := condition.Cluster == h.Cluster && condition.Witness == ""
 	return condition.Severe && isSameCluster && strings.HasPrefix(condition.Text, string(h.Status)+": ")

@@ -19,7 +19,6 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/health"
 )
 
 const (
@@ -180,7 +179,7 @@ func (u *rollingUpgrade) checkUpgraded(
 	}
 	// A single witness can never tolerate a failure, so it only has to be the leader again.
 	isSoleLeader := len(status.Witnesses) == 1 && status.Leader != ""
-	canTolerateFailure := status.WitnessHealth.Status == health.Protected
+	canTolerateFailure := status.WitnessHealth.Status.OK()
 	return status.Witnesses[i].Voter && (isSoleLeader || canTolerateFailure), nil
 }
 
@@ -256,7 +255,7 @@ func (u *rollingUpgrade) selectNextWitness(
 			candidate = &m
 		}
 	}
-	if candidate != nil && len(status.Witnesses) > 1 && status.WitnessHealth.Status != health.Protected {
+	if candidate != nil && len(status.Witnesses) > 1 && !status.WitnessHealth.Status.OK() {
 		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy. Reason: %s",
 			candidate.Name, status.WitnessHealth.Reason)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
 )
 
@@ -91,6 +92,7 @@ func (r *clusterCache) findCluster(name string) *cachedCluster {
 // view. The previous view may be slightly newer than v.
 func (r *clusterCache) updateView(v witness.View) {
 	old := r.view
+	v.Starvation = host.Starvation{} // Readers apply it with [host.Starvation.AdjustHealth].
 	r.view = v
 	r.viewCount++
 	isSameConfig := old.State != nil && old.State.ConfigVersion == v.State.ConfigVersion

@@ -95,7 +95,7 @@ func (t *Evaluator) EvaluateChanged(v witness.View) ([]health.Health, []alert.Co
 	cache.updateView(v)
 	healths := make([]health.Health, 0, len(cache.clusters))
 	for i := range cache.clusters {
-		healths = append(healths, cache.clusters[i].health)
+		healths = append(healths, v.Starvation.AdjustHealth(cache.clusters[i].health))
 	}
 	others := t.appendGlobalConditions(slices.Clip(cache.unconfigured), v, &cache.hosts)
 	return healths, alert.ConditionSet{ByCluster: cache.conditions, Others: others}.List()

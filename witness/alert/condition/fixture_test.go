@@ -26,6 +26,8 @@ type fixture struct {
 	evaluator     Evaluator
 	tracker       alert.Tracker
 	impaired      []health.Impairment
+	starvation    host.Starvation
+	witnessSites  map[string]string
 	noQuorumFor   time.Duration
 	reports       map[string][]alert.Condition
 	notifications []string
@@ -121,6 +123,8 @@ func (w *fixture) reportSignal(kind, name string, down bool, from ...string) {
 func (w *fixture) View() witness.View {
 	v := w.Node.View()
 	v.Impaired = w.impaired
+	v.Sites = w.witnessSites
+	v.Starvation = w.starvation
 	v.NoQuorumFor = w.noQuorumFor
 	return v
 }

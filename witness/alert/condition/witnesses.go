@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/membership"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/zone"
@@ -91,6 +92,10 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 			n, n-1), api.Remedy{
 			Text: "add or remove one witness to get an odd number",
 		}))
+	}
+	if v.Starvation.Any() {
+		overload := alert.NewCondition(alert.WitnessOverloaded, "", "%s", v.Starvation.Describe())
+		out = append(out, withSteps(overload, host.StarvationStep))
 	}
 	for _, risk := range membership.VoterPlacementRisks(o.Witnesses, s.PlacedWitnesses(), o.HeartbeatTimeout) {
 		// A fatal risk is a resource that several voters share, and whose failure would cause a

@@ -36,7 +36,11 @@ type cacheKey struct {
 // cacheKeyOf returns the key under which the scenarios of a cluster are valid. The cluster's
 // Version changes with every fact that a failover decision depends on.
 func cacheKeyOf(c *cluster.Cluster, h *health.Health) cacheKey {
-	return cacheKey{c.Version, h.Cause, h.Scenarios}
+	cause := h.Cause
+	if cause == health.CauseWitnessOverloaded {
+		cause = health.CauseReady // The scenarios do not depend on starvation.
+	}
+	return cacheKey{c.Version, cause, h.Scenarios}
 }
 
 // Lookup returns the cached scenarios of a cluster and their age. It reports false if there are

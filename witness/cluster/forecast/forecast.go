@@ -84,6 +84,9 @@ func Compute(v witness.View, c *cluster.Cluster, standbys []recovery.StandbyLag)
 	for _, shared := range v.Clusters().SharedLocations(c) {
 		first.Warnings = append(first.Warnings, shared.Describe())
 	}
+	if v.Starvation.Any() {
+		first.Warnings = append(first.Warnings, v.Starvation.Describe()+". The forecast does not include that delay")
+	}
 	return first
 }
 

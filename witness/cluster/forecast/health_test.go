@@ -155,6 +155,33 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 	}
 }
 
+// A starved witness can delay a failover without limit, so no cluster is protected meanwhile.
+func TestStarvedWitnessesProtectNoCluster(t *testing.T) {
+	protected := enableSynchronousMode(assignSites(newDemo(t, nil, deviceTested), "abc", "abc"), "pg2")
+	partial := assignSites(newDemo(t, nil, deviceTested), "abc", "abc")
+	for want, starvation := range map[string]host.Starvation{
+		"witness w3 was":           {Witnesses: []string{"w3"}},
+		"witness w2 was":           {Leader: "w2"}, // The leader has been replaced.
+		"witnesses w1 and w2 were": {Witnesses: []string{"w2", "w1"}, Leader: "w1"},
+	} {
+		for l, cause := range map[*memlog.Log]string{protected: "witness-overloaded", partial: "manual-failover"} {
+			v := l.View()
+			v.Starvation = starvation
+			h := v.Health("demo")
+			must.Equal(t, fmt.Sprint(h.Status, " ", h.Cause), "partial "+cause, h.Reason)
+			must.Equal(t, len(h.NextSteps) > 0, true)
+
+			witnesses := v.WitnessHealth()
+			must.Equal(t, witnesses.Status, health.Partial)
+			must.Contain(t, health.Overall(witnesses, []health.Health{h}).Reason, want, "short of CPU time")
+
+			f := forecast.Compute(v, l.DemoCluster(), nil)
+			must.Contain(t, strings.Join(f.Warnings, "\n"), want, "short of CPU time")
+			must.NoError(t, compareWithHealth(h, f))
+		}
+	}
+}
+
 func TestWarningAboutSynchronousStandbys(t *testing.T) {
 	warnings := func(standbys string) string {
 		l := enableSynchronousMode(assignSites(newDemo(t, nil, putReplica(3, 5000, "")), "aac", "abc"), standbys)

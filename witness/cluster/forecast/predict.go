@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -42,6 +43,7 @@ type Predictor struct {
 // NewPredictor returns a predictor for a configured cluster. lags is the replication lag that was
 // measured in the cluster's database. lags and trials may be nil.
 func NewPredictor(v witness.View, c *cluster.Cluster, lags []recovery.StandbyLag, trials *TrialCache) *Predictor {
+	v.Starvation = host.Starvation{} // See newTrial.
 	return &Predictor{
 		view:    v,
 		cluster: c,

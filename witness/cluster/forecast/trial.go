@@ -96,6 +96,7 @@ func runTrial(v witness.View, c *cluster.Cluster, scenario, member string) *tria
 // newTrial returns a trial for the failure of a member. The caller must set the failure.
 func newTrial(v witness.View, c *cluster.Cluster, member string) *trial {
 	// Trials assume enough CPU time. Repeating them all on a starved witness would add to its load.
+	// The health status and a warning in the forecast report the starvation instead.
 	v.Starvation = host.Starvation{}
 	t := &trial{View: v, before: v, original: c, model: modelOf(c), member: member}
 	t.outcome = Unknown
