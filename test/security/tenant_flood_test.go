@@ -52,7 +52,7 @@ func TestStarvedWitnessesFenceOnlyDeadHosts(t *testing.T) {
 	if silent.poweredOff[0].Load() {
 		t.Fatal("the starved witnesses powered off a host that responds to their probes")
 	}
-	r.waitForWitnessHealth("partial witness-overloaded")
+	r.waitForWitnessHealth("partial witness-cpu-starved")
 
 	endStarvation()
 	lab.WaitFor(t, lab.DefaultTimeout, "a successor for the silent primary", func() bool {

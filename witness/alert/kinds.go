@@ -24,7 +24,7 @@ const (
 	CertificateExpiring     = "certificate-expiring"
 	WitnessHardware         = "witness-hardware"
 	WitnessQuotaHigh        = "witness-quota-high"
-	WitnessOverloaded       = "witness-overloaded"
+	WitnessCPUStarved       = "witness-cpu-starved"
 	ClientRejected          = "client-rejected"
 	WitnessBackupStale      = "witness-backup-stale"
 	AuditLogFailing         = "audit-log-failing"
@@ -322,7 +322,7 @@ var witnessKinds = []Kind{
 			"See docs/reference/limits.md.",
 	},
 	{
-		ID:          WitnessOverloaded,
+		ID:          WitnessCPUStarved,
 		Severity:    Warning,
 		NotifyAfter: time.Minute,
 		Title:       "a witness is severely short of CPU time",

@@ -81,11 +81,11 @@ type starvedLeader struct {
 	at   time.Time
 }
 
-// describeStarvation returns which of the live witnesses are starved. A starved leader still counts
+// describeStarvation returns which of the live voters are starved. A starved leader still counts
 // for starvationMemory after it has been replaced, because leases may have expired under it.
-func (n *Node) describeStarvation(alive []string, leader string) (starvation host.Starvation) {
+func (n *Node) describeStarvation(alive, voters []string, leader string) (starvation host.Starvation) {
 	for _, name := range alive {
-		if n.isStarved(name) {
+		if slices.Contains(voters, name) && n.isStarved(name) {
 			starvation.Witnesses = append(starvation.Witnesses, name)
 		}
 	}

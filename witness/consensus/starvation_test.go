@@ -61,3 +61,17 @@ func TestViewShowsStarvedWitnesses(t *testing.T) {
 		must.Equal(t, fmt.Sprint(successor.View().Starvation), "{[] }", "long after the election")
 	})
 }
+
+// No failover depends on a witness that does not vote.
+func TestViewIgnoresAStarvedNonVoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.awaitUpgraded()
+		newcomer := l.start("d")
+		for range starvationThreshold / maxStarvingStall {
+			newcomer.recordStall(maxStarvingStall)
+		}
+		must.Equal(t, newcomer.starvation.isStarved(), true)
+		must.Equal(t, newcomer.View().Starvation.Any(), false)
+	})
+}

@@ -48,7 +48,7 @@ func (n *Node) View() witness.View {
 			view.Unresponsive = append(view.Unresponsive, peer.Name)
 		}
 	}
-	view.Starvation = n.describeStarvation(view.Alive, leader)
+	view.Starvation = n.describeStarvation(view.Alive, view.Voters, leader)
 	if measured := n.detection.Load(); measured != nil {
 		view.MeasuredDetection = *measured
 	}

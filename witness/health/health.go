@@ -29,7 +29,8 @@ const (
 	// Protected means that failover is automatic, on verified evidence, in all three failure
 	// scenarios. See [ScenarioOutcomes].
 	Protected Status = "protected"
-	// Partial means that the cluster survives a host failure, but is not fully protected.
+	// Partial means that the cluster survives a host failure, but is not fully protected. With
+	// [CauseWitnessCPUStarved], that failover may be delayed.
 	Partial Status = "partial"
 	// Unfenced means that the cluster runs, and is configured to fail over on lease expiry alone.
 	Unfenced Status = "unfenced"
@@ -68,7 +69,7 @@ const (
 	CauseUnknownSite           = "unknown-site"
 	CauseApplyLag              = "apply-lag"
 	CauseResidency             = "residency"
-	CauseWitnessOverloaded     = "witness-overloaded"
+	CauseWitnessCPUStarved     = "witness-cpu-starved"
 )
 
 // These are the causes of all other statuses. [Causes] describes them.
@@ -190,7 +191,7 @@ var Causes = []CauseInfo{
 			"If a member is not listed, add it to the cluster's `members`",
 	},
 	{
-		CauseWitnessOverloaded, Partial,
+		CauseWitnessCPUStarved, Partial,
 		"a witness is severely short of CPU time. A failover may be delayed until the witness recovers",
 		"check the witness for a connection flood, a low CPU limit, or other busy programs",
 	},

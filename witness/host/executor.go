@@ -36,6 +36,15 @@ type Presence struct {
 	Starvation Starvation
 }
 
+// WithoutTimes returns a copy that can be compared with [reflect.DeepEqual]. The copy has no current
+// time and no detection times. It shows whether the quorum is lost, but not for how long.
+func (v Presence) WithoutTimes() Presence {
+	v.Now = 0
+	v.NoQuorumFor = min(v.NoQuorumFor, 1)
+	v.MeasuredDetection = nil
+	return v
+}
+
 // defaultDetectionTime applies to a link that has not been measured.
 const defaultDetectionTime = 4 * time.Second
 

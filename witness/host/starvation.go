@@ -10,7 +10,7 @@ import (
 
 // Starvation describes the witnesses that have recently spent much of their time waiting for the CPU.
 type Starvation struct {
-	// Witnesses lists the starved witnesses among [Presence.Alive].
+	// Witnesses lists the starved voters among [Presence.Alive].
 	Witnesses []string
 	// Leader names the Raft leader if it is starved, which delays every lease renewal. Shortly after
 	// an election, it also names a starved previous leader. Otherwise it is "".
@@ -24,6 +24,11 @@ var StarvationStep = api.Remedy{
 
 // Any reports whether at least one witness is starved.
 func (s Starvation) Any() bool { return s.Leader != "" || len(s.Witnesses) > 0 }
+
+// Equal reports whether s and other name the same witnesses.
+func (s Starvation) Equal(other Starvation) bool {
+	return s.Leader == other.Leader && slices.Equal(s.Witnesses, other.Witnesses)
+}
 
 // Describe returns the impact of the starvation and the names of the witnesses, without final
 // punctuation. It must be called only if [Starvation.Any] is true.
@@ -51,7 +56,10 @@ func (s Starvation) AdjustHealth(h health.Health) health.Health {
 	if !s.Any() || h.Status != health.Protected {
 		return h
 	}
-	adjusted := health.New(h.Cluster, health.CauseWitnessOverloaded, "", "%s", s.Describe())
+	adjusted := health.New(h.Cluster, health.CauseWitnessCPUStarved, "", "%s", s.Describe())
+	if h.Cluster == "" {
+		adjusted.Reason += ". " + h.Reason // The health of the witnesses keeps the state of the quorum.
+	}
 	adjusted.NextSteps = []api.Remedy{StarvationStep}
 	adjusted.Scenarios = h.Scenarios
 	return adjusted

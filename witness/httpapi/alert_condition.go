@@ -85,7 +85,7 @@ func isConditionVisible(c *alert.Condition, canRead func(cluster, host string) b
 	}
 	witnessKinds := []string{
 		alert.NoQuorum, alert.MembershipChangePending, alert.WitnessCount, alert.WitnessPlacement,
-		alert.WitnessOverloaded,
+		alert.WitnessCPUStarved,
 	}
 	return slices.Contains(witnessKinds, c.Kind)
 }

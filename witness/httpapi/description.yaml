@@ -298,7 +298,7 @@ words:
     are: [ready, unfenced, quorum-at-risk, paused, no-candidate, no-device, device-unreachable, wrong-device, wrong-host, device-unchecked, fence-limit, no-vote, vote-not-transferable, unconfigured-node, switchover,
       witness-isolated, primary-unresponsive, primary-unhealthy, membership-unstable, fencing, self-fencing, electing, vote-moving, no-primary-yet, no-successor, fencing-unconfirmed, failover-blocked, no-quorum,
       evidence-lost, quorum-at-one-site, manual-failover, assumed, fence-unavailable, unknown-fencing, replica-api-unreachable,
-      untested-device, unknown-site, apply-lag, residency, witness-overloaded]
+      untested-device, unknown-site, apply-lag, residency, witness-cpu-starved]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true

@@ -56,14 +56,16 @@ func (a *API) getHealthSnapshot(ctx context.Context, refresh bool) *healthSnapsh
 }
 
 // isStale reports whether the cached snapshot is missing or too old, or whether there has since
-// been an event, a gain or loss of the quorum, or a change in the available witnesses.
+// been an event, a gain or loss of the quorum, or a change in the available or starved witnesses.
 func (c *healthSnapshotCache) isStale(current witness.View) bool {
 	if time.Since(c.createdAt) > healthSnapshotMaxAge {
 		return true
 	}
 	hasNewEvents := c.view.State.LastEventSeq() != current.State.LastEventSeq()
 	hasQuorumChanged := (c.view.NoQuorumFor > 0) != (current.NoQuorumFor > 0)
-	return hasNewEvents || hasQuorumChanged || !slices.Equal(c.view.Available(), current.Available())
+	hasSameWitnesses := slices.Equal(c.view.Available(), current.Available()) &&
+		c.view.Starvation.Equal(current.Starvation)
+	return hasNewEvents || hasQuorumChanged || !hasSameWitnesses
 }
 
 // newHealthSnapshot evaluates the health of all clusters and the current problems, and selects the

@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -52,6 +53,19 @@ func TestOverviewHasTheWorstFirst(t *testing.T) {
 	loseQuorum(d)
 	assertContains(t, d.getOverview("viewer", "?q=demo").Services[0].Reason, "may be outdated",
 		"last known status was `failover`")
+}
+
+// The cached part of the overview must change together with the health of the witnesses.
+func TestOverviewShowsStarvationAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := newSecuredDemo(t)
+		isStarvation := func(c api.Condition) bool { return c.Kind == alert.WitnessCPUStarved }
+		for _, starved := range [][]string{nil, {"w1"}, nil} {
+			d.mem.SetStarved(starved...)
+			conditions := d.getOverview("viewer", "").Conditions
+			must.Equal(t, slices.ContainsFunc(conditions, isStarvation), starved != nil, conditions)
+		}
+	})
 }
 
 // The overview of a restricted reader is unaffected by what happens in other clusters.

@@ -183,11 +183,11 @@ func sameClusters(old, now witness.View) bool {
 	if old.State.Config != now.State.Config || old.State.LastEventSeq() != now.State.LastEventSeq() {
 		return false
 	}
-	// Ignore the time, and compare only whether the quorum is lost, not for how long.
-	old.Now = now.Now
-	old.NoQuorumFor = min(old.NoQuorumFor, 1)
-	now.NoQuorumFor = min(now.NoQuorumFor, 1)
-	return reflect.DeepEqual(old.Presence, now.Presence)
+	// The health also depends on etcd keys, such as Patroni's sync key, and on where the witnesses run.
+	if old.State.KV.Revision() != now.State.KV.Revision() || old.State.LocationIndex != now.State.LocationIndex {
+		return false
+	}
+	return reflect.DeepEqual(old.WithoutTimes(), now.WithoutTimes())
 }
 
 // writeTo sends the response, compressed if it is long and the client accepts gzip. If notModified

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
@@ -180,6 +181,27 @@ func TestLongListIsCached(t *testing.T) {
 		loseQuorum(d)
 		assertContains(t, get("admin"), `"read_only":true`)
 		d.expectStatus(503, "GET", "/v1/clusters?consistent=1", "", "Who", "admin")
+	})
+}
+
+// The health of a Patroni cluster depends on etcd keys that no field of the cluster reflects.
+func TestCachedListFollowsTheKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := newSecuredDemo(t)
+		d.addManyClusters()
+		for _, change := range [][2]string{
+			{"config", `{"synchronous_mode":true}`},
+			{"sync", `{"leader":"pg1","sync_standby":"pg2"}`},
+			{"sync", `{"leader":"pg1"}`},
+			{"sync", `{"leader":"pg1","sync_standby":"pg2"}`},
+			{"sync", `{"leader":"pg1","sync_standby":"pg3"}`},
+		} {
+			d.mem.Put(t, change[0], change[1], 0)
+			list := expectJSON[adminapi.ClusterList](d, 200, "GET", "/v1/clusters", "", "Who", "admin")
+			single := expectJSON[adminapi.ClusterBody](d, 200, "GET", "/v1/clusters/demo", "", "Who", "admin")
+			listed := list.Clusters[len(list.Clusters)-1]
+			must.Equal(t, fmt.Sprint(listed.Health), fmt.Sprint(single.Cluster.Health), change)
+		}
 	})
 }
 

@@ -212,8 +212,8 @@ func isInHeadline(h *health.Health, condition *api.Condition) bool {
 	if condition.Kind == alert.Partial {
 		return condition.Cluster == h.Cluster && h.Status == health.Partial
 	}
-	if condition.Kind == alert.WitnessOverloaded {
-		return h.Cause == health.CauseWitnessOverloaded
+	if condition.Kind == alert.WitnessCPUStarved {
+		return h.Cause == health.CauseWitnessCPUStarved
 	}
 	isSameCluster := condition.Cluster == h.Cluster && condition.Witness == ""
 	return condition.Severe && isSameCluster && strings.HasPrefix(condition.Text, string(h.Status)+": ")

@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Node is one witness on an in-memory log. Methods that change the log itself, such as
@@ -45,6 +46,7 @@ type shared struct {
 	voters       []string
 	alive        []string
 	unresponsive []string
+	starvation   host.Starvation
 	leader       string
 	term         uint64
 	renewalAges  map[int64]time.Duration
@@ -115,6 +117,11 @@ func (s *shared) SetVoters(names ...string) { s.updateAndNotify(func() { s.voter
 
 // SetAlive sets the witnesses that are reachable. A witness always considers itself reachable.
 func (s *shared) SetAlive(names ...string) { s.updateAndNotify(func() { s.alive = names }) }
+
+// SetStarved sets the witnesses that are short of CPU time.
+func (s *shared) SetStarved(names ...string) {
+	s.updateAndNotify(func() { s.starvation.Witnesses = names })
+}
 
 // SetUnresponsive sets the witnesses that have just stopped responding to the leader.
 func (s *shared) SetUnresponsive(names ...string) {
@@ -254,6 +261,9 @@ func (n *Node) View() (v witness.View) {
 	v.Now = n.clusterTimeAt(time.Now())
 	v.Voters = n.voters
 	v.Alive = []string{n.name}
+	v.Starvation = n.starvation
+	// A real witness always sets this function, so its views are never deeply equal.
+	v.MeasuredDetection = func(string) time.Duration { return 0 }
 	if n.leader == n.name {
 		v.Unresponsive = n.unresponsive
 	}

@@ -26,7 +26,6 @@ type fixture struct {
 	evaluator     Evaluator
 	tracker       alert.Tracker
 	impaired      []health.Impairment
-	starvation    host.Starvation
 	witnessSites  map[string]string
 	noQuorumFor   time.Duration
 	reports       map[string][]alert.Condition
@@ -124,7 +123,6 @@ func (w *fixture) View() witness.View {
 	v := w.Node.View()
 	v.Impaired = w.impaired
 	v.Sites = w.witnessSites
-	v.Starvation = w.starvation
 	v.NoQuorumFor = w.noQuorumFor
 	return v
 }

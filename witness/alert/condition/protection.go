@@ -47,7 +47,7 @@ func protectionConditions(
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.UntestedDevice })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntestedDevice && untested
-	hasOwnAlert := h.Cause == health.CauseResidency || h.Cause == health.CauseWitnessOverloaded
+	hasOwnAlert := h.Cause == health.CauseResidency || h.Cause == health.CauseWitnessCPUStarved
 	if h.Status == health.Partial && !reported && !hasOwnAlert {
 		out = append(out, withSteps(alert.NewCondition(alert.Partial, c.Name, "%s", h.Reason), h.NextSteps...))
 	}

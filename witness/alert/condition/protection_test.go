@@ -59,12 +59,12 @@ func TestStarvationIsOneAlert(t *testing.T) {
 	}
 	checkAllClusters(health.CauseReady, "")
 
-	w.starvation = host.Starvation{Witnesses: []string{"w2"}}
-	checkAllClusters("witness-overloaded", "witness-overloaded")
+	w.SetStarved("w2")
+	checkAllClusters("witness-cpu-starved", "witness-cpu-starved")
 	must.Equal(t, w.notificationsAfter(45*time.Second), "", "a short overload needs no operator")
-	must.Equal(t, w.notificationsAfter(time.Minute), alert.NotificationRaised+" witness-overloaded")
+	must.Equal(t, w.notificationsAfter(time.Minute), alert.NotificationRaised+" witness-cpu-starved")
 
-	w.starvation = host.Starvation{}
+	w.SetStarved()
 	checkAllClusters(health.CauseReady, "")
 	must.Equal(t, w.notificationsAfter(time.Minute), alert.NotificationResolved)
 }

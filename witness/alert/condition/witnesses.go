@@ -94,7 +94,7 @@ func witnessConditions(v witness.View, o *Observed) (out []alert.Condition) {
 		}))
 	}
 	if v.Starvation.Any() {
-		overload := alert.NewCondition(alert.WitnessOverloaded, "", "%s", v.Starvation.Describe())
+		overload := alert.NewCondition(alert.WitnessCPUStarved, "", "%s", v.Starvation.Describe())
 		out = append(out, withSteps(overload, host.StarvationStep))
 	}
 	for _, risk := range membership.VoterPlacementRisks(o.Witnesses, s.PlacedWitnesses(), o.HeartbeatTimeout) {

@@ -37,7 +37,7 @@ type cacheKey struct {
 // Version changes with every fact that a failover decision depends on.
 func cacheKeyOf(c *cluster.Cluster, h *health.Health) cacheKey {
 	cause := h.Cause
-	if cause == health.CauseWitnessOverloaded {
+	if cause == health.CauseWitnessCPUStarved {
 		cause = health.CauseReady // The scenarios do not depend on starvation.
 	}
 	return cacheKey{c.Version, cause, h.Scenarios}

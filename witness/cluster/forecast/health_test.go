@@ -164,7 +164,7 @@ func TestStarvedWitnessesProtectNoCluster(t *testing.T) {
 		"witness w2 was":           {Leader: "w2"}, // The leader has been replaced.
 		"witnesses w1 and w2 were": {Witnesses: []string{"w2", "w1"}, Leader: "w1"},
 	} {
-		for l, cause := range map[*memlog.Log]string{protected: "witness-overloaded", partial: "manual-failover"} {
+		for l, cause := range map[*memlog.Log]string{protected: "witness-cpu-starved", partial: "manual-failover"} {
 			v := l.View()
 			v.Starvation = starvation
 			h := v.Health("demo")
@@ -173,6 +173,7 @@ func TestStarvedWitnessesProtectNoCluster(t *testing.T) {
 
 			witnesses := v.WitnessHealth()
 			must.Equal(t, witnesses.Status, health.Partial)
+			must.Contain(t, witnesses.Reason, "3 of 3 witnesses are up")
 			must.Contain(t, health.Overall(witnesses, []health.Health{h}).Reason, want, "short of CPU time")
 
 			f := forecast.Compute(v, l.DemoCluster(), nil)

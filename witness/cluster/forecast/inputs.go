@@ -38,9 +38,6 @@ type SharedInputs struct {
 
 // ReadSharedInputs returns the shared inputs of a view.
 func ReadSharedInputs(v witness.View) SharedInputs {
-	v.Now = 0
-	v.NoQuorumFor = min(v.NoQuorumFor, 1)
-	v.MeasuredDetection = nil        // The detection times are among the inputs of each cluster.
 	v.Starvation = host.Starvation{} // Trials ignore it.
 	return SharedInputs{
 		config:        v.State.Config,
@@ -48,7 +45,7 @@ func ReadSharedInputs(v witness.View) SharedInputs {
 		locationIndex: v.State.LocationIndex,
 		featureLevel:  v.State.FeatureLevel,
 		isStoreFull:   v.State.KV.Size() > cluster.SharedQuota,
-		presence:      v.Presence,
+		presence:      v.WithoutTimes(), // The detection times are among the inputs of each cluster.
 	}
 }
 
