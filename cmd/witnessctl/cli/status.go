@@ -103,7 +103,8 @@ func healthExitError(status health.Status) error {
 
 // healthStatusHelp explains each health status, for the help texts.
 const healthStatusHelp = `  protected     failover is automatic and safe even if the primary's host fails together with its BMC or site
-  partial       failover is automatic if the host fails, but manual or unverified in another failure scenario
+  partial       failover is automatic if the host fails, but manual or unverified in another failure scenario,
+                or a witness is so short of CPU time that a failover may be delayed
   unfenced      fencing is disabled (fencing: none), so failover relies on lease expiry alone
   unprotected   the cluster is running, but the next failure would need an operator
   switchover    a switchover to another member is in progress
@@ -206,7 +207,7 @@ func writeStatusSummary(w io.Writer, s *adminapi.StatusBody) {
 }
 
 // isInHeadline reports whether the first line of the status, which shows h, already describes the
-// condition. That is the case for overloaded witnesses, for the partial protection of the cluster
+// condition. That is the case for starved witnesses, for the partial protection of the cluster
 // in that line, and for a severe condition of that cluster whose text starts with the same status.
 func isInHeadline(h *health.Health, condition *api.Condition) bool {
 	if condition.Kind == alert.Partial {

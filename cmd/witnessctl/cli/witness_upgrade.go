@@ -31,7 +31,7 @@ const (
 )
 
 // rollingUpgrade is one run of `witnessctl appliance upgrade`. It upgrades one witness at a time,
-// and continues only while the witness cluster is fully healthy, so that the quorum is never lost.
+// and continues only while the witness cluster can tolerate a failure, so that it keeps its quorum.
 type rollingUpgrade struct {
 	*app
 	image          []byte
