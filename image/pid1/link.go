@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/hw"
 )
@@ -108,8 +109,8 @@ func ethernetInterfaces() ([]netlink.Link, error) {
 }
 
 // pickInterface returns the interface whose name or MAC address is want. If want is empty, it
-// returns the first interface with a link. The drivers of some USB adapters never report a link, so
-// an interface in an unknown state is chosen if no other has a link.
+// returns the first interface whose link is up or coming up. An interface whose link is only assumed
+// is chosen if there is no such interface.
 func pickInterface(ifaces []netlink.Link, want string) (netlink.Link, error) {
 	var seen []string
 	var unknownState netlink.Link
@@ -121,13 +122,13 @@ func pickInterface(ifaces []netlink.Link, want string) (netlink.Link, error) {
 			mac = member.PermHardwareAddr
 		}
 		if want == "" {
-			if attrs.OperState == netlink.OperUp {
+			if attrs.OperState == netlink.OperUp || isLinkComingUp(link) {
 				return link, nil
 			}
 		} else if attrs.Name == want || strings.EqualFold(mac.String(), want) {
 			return link, nil
 		}
-		if unknownState == nil && attrs.OperState == netlink.OperUnknown {
+		if unknownState == nil && isLinkAssumed(link) {
 			unknownState = link
 		}
 		seen = append(seen, fmt.Sprintf("%s (%s)", attrs.Name, attrs.HardwareAddr))
@@ -144,6 +145,28 @@ func pickInterface(ifaces []netlink.Link, want string) (netlink.Link, error) {
 	}
 	return nil, fmt.Errorf("no network interface has a link. Interfaces found: %s", strings.Join(seen, ", "))
 }
+
+// hasCarrier reports whether an interface has a link, and can be used now.
+func hasCarrier(l netlink.Link) bool {
+	return l.Attrs().OperState == netlink.OperUp || isLinkAssumed(l)
+}
+
+// isLinkAssumed reports whether the state of an interface is unknown, and its driver has not
+// reported a lost link. The drivers of some USB adapters never report the state.
+func isLinkAssumed(l netlink.Link) bool {
+	return l.Attrs().OperState == netlink.OperUnknown && hasCarrierFlag(l)
+}
+
+// isLinkComingUp reports whether the driver has detected a link that the operational state does not
+// show yet. Linux 6.1 updates that state at most once per second. Just after the virtio driver is
+// loaded, the first of two connected interfaces is therefore "down", and the second is "unknown".
+func isLinkComingUp(l netlink.Link) bool {
+	return l.Attrs().OperState == netlink.OperDown && hasCarrierFlag(l)
+}
+
+// hasCarrierFlag reports whether IFF_LOWER_UP is set, which follows the driver without a delay. See
+// Documentation/networking/operstates.rst in the Linux source.
+func hasCarrierFlag(l netlink.Link) bool { return l.Attrs().RawFlags&unix.IFF_LOWER_UP != 0 }
 
 // ensureBond creates an active-backup bond if necessary, adds the configured interfaces to it, and
 // returns it. A missing interface is reported to the operator, and a later call adds it when it

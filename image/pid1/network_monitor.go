@@ -121,12 +121,6 @@ func (s *machineSettings) watchNetwork(ctx context.Context, isIsolated func() bo
 	return nil
 }
 
-// hasCarrier reports whether an interface has a link. An unknown state counts as a link, because
-// some drivers never report the state.
-func hasCarrier(l netlink.Link) bool {
-	return l.Attrs().OperState == netlink.OperUp || l.Attrs().OperState == netlink.OperUnknown
-}
-
 // diagnoseIsolation looks for a local reason why the witness cannot reach a quorum, and reports the
 // finding to the operator. If the local network responds only on one of the spare interfaces, it
 // makes that interface the preferred one, and returns an error so that the network is configured
