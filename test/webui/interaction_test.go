@@ -148,11 +148,23 @@ func (b *browser) tabTo(role, name string) {
 	b.t.Fatalf("the key Tab does not lead to the %s %q", role, name)
 }
 
-// activateElement follows a link or presses a button with the keyboard.
+// activateElement follows a link or presses a button with the keyboard. If the link opens another
+// screen, it waits until that screen has replaced the current one. Otherwise, the next check could
+// find its text on the old screen.
 func (b *browser) activateElement(role, name string) {
 	b.t.Helper()
 	b.tabTo(role, name)
+	opensScreen := mustEval[bool](b, `(({ hash, pathname }) =>
+		!!hash && hash != location.hash && pathname == location.pathname)(document.activeElement)`)
+	if !opensScreen {
+		b.pressKeys("Enter")
+		return
+	}
+	must.NoError(b.t, b.evaluate(`window.screenRendered =
+		new Promise(r => addEventListener('hashchange', r, { once: true }))
+		.then(() => new Promise(requestAnimationFrame)).then(() => new Promise(requestAnimationFrame)); null`, nil))
 	b.pressKeys("Enter")
+	must.NoError(b.t, b.evaluate("screenRendered", nil))
 }
 
 // fillField moves to a text field with the keyboard, and types text into it.
