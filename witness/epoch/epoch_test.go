@@ -68,6 +68,8 @@ func TestVerify(t *testing.T) {
 			ErrForged,
 		},
 		"empty":      {"", []Key{w1.key}, want, ErrForged},
+		"line feed":  {good[:len(good)-8] + "\n" + good[len(good)-8:], []Key{w1.key}, want, ErrForged},
+		"return":     {good[:len(good)-8] + "\r" + good[len(good)-8:], []Key{w1.key}, want, ErrForged},
 		"four parts": {good + ".x", []Key{w1.key}, want, ErrForged},
 		"cluster":    {good, []Key{w1.key}, Expected{Cluster: "other"}, ErrMismatch},
 		"holder":     {good, []Key{w1.key}, Expected{Primary: "pg2"}, ErrMismatch},

@@ -114,7 +114,8 @@ func Verify(text string, keys []Key, want Expected) (*Token, error) {
 		return nil, fmt.Errorf("%w. Its header is not that of a Quorate epoch token", ErrForged)
 	}
 	signature, err := encoding.DecodeString(sig)
-	if err != nil {
+	// The decoder skips line breaks, even in strict mode. RFC 7515, section 2, does not allow them.
+	if err != nil || strings.ContainsAny(sig, "\r\n") {
 		return nil, fmt.Errorf("%w. The signature is malformed", ErrForged)
 	}
 	var token Token
