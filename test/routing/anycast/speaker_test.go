@@ -38,6 +38,11 @@ func TestChangeOfOneRouter(t *testing.T) {
 	correct := f.network.YAML(t, "")
 	f.witnesses.Apply(t, correct+clusters)
 	f.waitNextHops(t, serviceAddresses, w...)
+	// The witness reads the state of its sessions twice a second. It logs the loss of a session only if
+	// it has seen that session established.
+	lab.WaitFor(t, waitTimeout, "the log entries of all four sessions", func() bool {
+		return strings.Count(w[0].Output(), "BGP session established") == 4
+	})
 
 	start := time.Now()
 	changed, unchanged := f.network.Routers[0], f.network.Routers[1]
