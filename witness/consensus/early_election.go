@@ -227,7 +227,7 @@ func (w *earlyElection) idleTimeouts(rank int) raftTimeouts {
 func (w *earlyElection) baseTimeouts() raftTimeouts {
 	timeouts := w.configured
 	timeouts.election = w.backoff.timeout(w.configured.election)
-	timeouts.leaderLease = w.node.majorityTimeout()
+	timeouts.leaderLease = w.node.leaderLeaseTimeout()
 	return timeouts
 }
 

@@ -312,6 +312,66 @@ func TestOverloadedLeaderExtendsLeasesAfterALossOfContact(t *testing.T) {
 	})
 }
 
+// The first stall of an overload comes without warning, so no timeout has been lengthened yet. One
+// follower is stopped, because two followers would elect a new leader in this time.
+func TestLeaderKeepsItsTermThroughASuddenSilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		lead := l.awaitUpgraded()
+		l.stop(l.follower().name)
+		term := lead.Term()
+		grantLease(t, lead.Node, 7, 5) // A short TTL limits the timeouts under overload.
+		l.isolateFor(1400*time.Millisecond, lead.name)
+		time.Sleep(3 * time.Second)
+		must.Equal(t, l.leader().Term(), term, "as the term after the silence")
+	})
+}
+
+func TestIsolatedLeaderStepsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		lead := l.awaitUpgraded()
+		l.isolate(lead.name)
+		time.Sleep(2100 * time.Millisecond)
+		must.Equal(t, lead.IsLeader(), false, "for the leadership after two heartbeat timeouts")
+	})
+}
+
+// The deadline of the lease passes at different moments of the silence, including before the leader
+// notices the silence.
+func TestSuddenSilenceExtendsLeases(t *testing.T) {
+	const ttl = 5
+	for remaining := 100 * time.Millisecond; remaining < 1400*time.Millisecond; remaining += 200 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+			lead := l.awaitUpgraded()
+			l.stop(l.follower().name)
+			grantLease(t, lead.Node, 7, ttl)
+			time.Sleep(ttl*time.Second - remaining)
+			l.isolateFor(1400*time.Millisecond, lead.name)
+			time.Sleep(500 * time.Millisecond)
+			if must.Get(l.leader().KeepAlive(t.Context(), 7))(t) == 0 {
+				t.Errorf("a lease with %s left expired while it could not be renewed", remaining)
+			}
+		})
+	}
+}
+
+// An unreliable link must not postpone the failover of a dead primary forever.
+func TestRepeatedSilencesDoNotKeepALeaseAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		lead := l.awaitUpgraded()
+		l.stop(l.follower().name)
+		grantLease(t, lead.Node, 7, 20)
+		for range 8 {
+			time.Sleep(8 * time.Second)
+			l.isolateFor(1400*time.Millisecond, lead.name)
+		}
+		must.Equal(t, lead.hasLease(7), false, "for a lease that was not renewed for almost four TTLs")
+	})
+}
+
 // A failed transfer of the leadership must not slow down a follower that returns later.
 func TestReturningFollowerCatchesUpAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

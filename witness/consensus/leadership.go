@@ -143,6 +143,9 @@ func (n *Node) trackOwnLeadership(ctx context.Context, raftNode *raft.Raft) {
 			// term.
 			end()
 			end = func() {}
+			if leads {
+				n.raftFields.forgetEarlierTransfer()
+			}
 			if leads && n.InService() {
 				end = n.beginLeadership(ctx, raftNode)
 			}

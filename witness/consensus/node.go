@@ -68,6 +68,7 @@ type Node struct {
 	raft       atomic.Pointer[raft.Raft]
 	raftEnded  chan struct{} // raftEnded is closed when all goroutines of Raft have stopped.
 	raftConfig raftConfig
+	raftFields *raftFields  // raftFields may be read once runningRaft returns a node.
 	stalls     stallHistory // stalls holds the recent periods in which this process got no CPU time.
 	starvation starvationDetector
 	// lastStarvedLeader is nil until this node has observed a starved Raft leader.

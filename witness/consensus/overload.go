@@ -23,6 +23,9 @@ const (
 	// primary demotes itself if it cannot renew its lease for about half of the TTL, so an election
 	// must end before that.
 	ttlDivisor = 4
+	// minLeaderLeaseFactor is the shortest time after which a leader without a majority steps down,
+	// as a multiple of the configured heartbeat timeout.
+	minLeaderLeaseFactor = 2
 )
 
 // stallHistory remembers the longest stall within stallMemory.
@@ -75,8 +78,29 @@ func (n *Node) contactTimeout(name string) time.Duration {
 	return n.timeoutAfterStall(n.peers.longestStall(func(peer string) bool { return peer == name }))
 }
 
-// majorityTimeout returns how long a leader waits for a majority. It allows for the stalls of all
-// witnesses, including its own.
+// leaderLeaseTimeout returns how long a leader waits for a majority before it steps down.
+//
+// The first stall of an overload has not been measured yet, and Raft may check this timeout before
+// it reads the responses that arrived during the stall. The timeout therefore has a margin. That
+// does not delay the replacement of a failed leader, which depends on the timeouts of the followers.
+func (n *Node) leaderLeaseTimeout() time.Duration {
+	return max(n.majorityTimeout(), minLeaderLeaseFactor*n.opts.HeartbeatTimeout)
+}
+
+// isMajoritySilent reports whether this leader has had no response from a majority of the voters
+// within [Node.majorityTimeout].
+func (n *Node) isMajoritySilent(voters []string) bool {
+	timeout, responding := n.majorityTimeout(), 0
+	for _, name := range voters {
+		if name == n.opts.Name || time.Since(n.peers.get(name).lastAppendResponse) <= timeout {
+			responding++
+		}
+	}
+	return responding <= len(voters)/2
+}
+
+// majorityTimeout returns how long a leader may have to wait for a majority that is working. It
+// allows for the stalls of all witnesses, including its own.
 func (n *Node) majorityTimeout() time.Duration {
 	return n.timeoutAfterStall(max(n.stalls.longest(), n.peers.longestStall(func(string) bool { return true })))
 }

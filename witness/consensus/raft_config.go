@@ -1,8 +1,6 @@
 package consensus
 
 import (
-	"errors"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,18 +25,12 @@ type raftConfig struct {
 	value *atomic.Value // value holds a raft.Config. It is nil until Raft has started.
 }
 
-// attach finds the configuration of a node. It fails if another version of hashicorp/raft stores
-// the configuration differently, and so does every test that starts a node.
-func (c *raftConfig) attach(r *raft.Raft) error {
-	field := reflect.ValueOf(r).Elem().FieldByName("conf")
-	if !field.IsValid() || field.Type() != reflect.TypeFor[atomic.Value]() {
-		return errors.New("this witness was built with an unsupported version of hashicorp/raft")
-	}
+// attach connects c to a node that has started.
+func (c *raftConfig) attach(r *raft.Raft, fields *raftFields) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.raft = r
-	c.value = (*atomic.Value)(field.Addr().UnsafePointer())
-	return nil
+	c.value = fields.config
 }
 
 // setTimeouts applies new timeouts. If the heartbeat timeout becomes shorter, a follower checks its

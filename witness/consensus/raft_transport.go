@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"context"
 	"errors"
 	"net"
 	"sync"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/quorate/quorate/internal/panics"
 )
 
 const (
@@ -26,6 +29,9 @@ type raftTransport struct {
 	// pre-vote.
 	*raft.NetworkTransport
 	incoming *raft.NetworkTransport
+	// requests carries the incoming requests to Raft's main loop, until stop is called.
+	requests chan raft.RPC
+	stop     context.CancelFunc
 }
 
 func (n *Node) newRaftTransport(logger hclog.Logger) raftTransport {
@@ -40,22 +46,47 @@ func (n *Node) newRaftTransport(logger hclog.Logger) raftTransport {
 		})
 	}
 	stream := streamLayer{n.transport}
-	return raftTransport{
+	ctx, cancel := context.WithCancel(context.Background())
+	t := raftTransport{
 		NetworkTransport: newTransport(&dialOnlyLayer{streamLayer: stream, closed: make(chan struct{})}),
 		incoming:         newTransport(stream),
+		requests:         make(chan raft.RPC),
+		stop:             cancel,
+	}
+	t.incoming.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if !n.answerRoutineHeartbeat(rpc) {
+			t.passToMainLoop(ctx, rpc)
+		}
+	})
+	panics.Go(func() { t.passOtherRequests(ctx) })
+	return t
+}
+
+// passOtherRequests passes all requests except heartbeats to Raft's main loop, until ctx ends.
+func (t raftTransport) passOtherRequests(ctx context.Context) {
+	for {
+		select {
+		case rpc := <-t.incoming.Consumer():
+			t.passToMainLoop(ctx, rpc)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (t raftTransport) passToMainLoop(ctx context.Context, rpc raft.RPC) {
+	select {
+	case t.requests <- rpc:
+	case <-ctx.Done(): // The closed transport no longer waits for a response.
 	}
 }
 
 // Consumer implements raft.Transport.
-func (t raftTransport) Consumer() <-chan raft.RPC { return t.incoming.Consumer() }
-
-// SetHeartbeatHandler implements raft.Transport.
-func (t raftTransport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.incoming.SetHeartbeatHandler(handle)
-}
+func (t raftTransport) Consumer() <-chan raft.RPC { return t.requests }
 
 // Close implements raft.WithClose.
 func (t raftTransport) Close() error {
+	t.stop()
 	return errors.Join(t.NetworkTransport.Close(), t.incoming.Close())
 }
 

@@ -194,9 +194,10 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 			"If this persists, remove this witness from the witness cluster, empty its data directory, "+
 			"and join it under a new name. Cause: %w", err))
 	}
-	if err := n.raftConfig.attach(raftNode); err != nil {
+	if n.raftFields, err = findRaftFields(raftNode); err != nil {
 		return fail(errors.Join(err, raftNode.Shutdown().Error()))
 	}
+	n.raftConfig.attach(raftNode, n.raftFields)
 	n.raft.Store(raftNode)
 	return raftNode, nil
 }
