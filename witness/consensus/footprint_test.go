@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func useDefaultTimeouts(o *Options) { o.HeartbeatTimeout = time.Second }
@@ -339,7 +340,7 @@ func TestIsolatedLeaderStepsDown(t *testing.T) {
 
 // The deadline of the lease passes at different moments of the silence, including before the leader
 // notices the silence.
-func TestSuddenSilenceExtendsLeases(t *testing.T) {
+func TestSuddenSilenceDelaysLeaseExpiry(t *testing.T) {
 	const ttl = 5
 	for remaining := 100 * time.Millisecond; remaining < 1400*time.Millisecond; remaining += 200 * time.Millisecond {
 		synctest.Test(t, func(t *testing.T) {
@@ -364,11 +365,36 @@ func TestRepeatedSilencesDoNotKeepALeaseAlive(t *testing.T) {
 		lead := l.awaitUpgraded()
 		l.stop(l.follower().name)
 		grantLease(t, lead.Node, 7, 20)
-		for range 8 {
-			time.Sleep(8 * time.Second)
+		for range 5 {
 			l.isolateFor(1400*time.Millisecond, lead.name)
+			time.Sleep(5 * time.Second)
 		}
-		must.Equal(t, lead.hasLease(7), false, "for a lease that was not renewed for almost four TTLs")
+		must.Equal(t, lead.hasLease(7), false, "for a lease that was not renewed for 32 s")
+	})
+}
+
+// A leader without a majority cannot tell which witnesses and primaries have failed. What it
+// concludes in that time must not be committed when the contact returns.
+func TestLeaderDecidesNothingDuringASilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		lead := l.awaitUpgraded()
+		l.stop(l.follower().name)
+		grantLease(t, lead.Node, 7, 20)
+		l.isolate(lead.name)
+		time.AfterFunc(1400*time.Millisecond, l.net.Heal)
+		time.Sleep(1250 * time.Millisecond)
+		must.Equal(t, len(lead.View().Unresponsive), 0, "as the number of followers that count as failed")
+		if _, err := lead.ProposeLocal(t.Context(), entry.Noop{}); !errors.Is(err, entry.ErrNoQuorum) {
+			t.Errorf("a decision during the silence gave %v", err)
+		}
+		time.Sleep(time.Second)
+		_, isKnown := lead.SinceRenewal(7)
+		must.Equal(t, isKnown, false, "for the age of a renewal just after the silence")
+		time.Sleep(4 * time.Second)
+		since, _ := lead.SinceRenewal(7)
+		must.Equal(t, since > 6*time.Second, true, "for the full age of the renewal")
+		must.Equal(t, len(lead.View().Unresponsive), 1, "as the number of failed followers after the silence")
 	})
 }
 

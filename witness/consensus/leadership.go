@@ -34,6 +34,10 @@ type leadership struct {
 
 	resetter checkpointResetter
 
+	// silenceGraceEnd is when leases may expire again after a loss of contact with the majority. It
+	// is nil if there was no such loss. See silence.go.
+	silenceGraceEnd atomic.Pointer[time.Time]
+
 	// transfers counts the leadership transfers in progress, during which
 	// commitNotifier.awaitFollower must not wait. Raft rejects all writes during a transfer, and a
 	// transfer can wait for the goroutine that awaitFollower blocks.

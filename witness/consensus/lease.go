@@ -50,15 +50,11 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 		n.verifyLeadershipIfDue(lead)
 		// Under overload, a leader keeps its term through a loss of contact that would otherwise
 		// cause an election. No lease could be renewed meanwhile, so each lease gets its full TTL.
-		unverifiedFor := now.Sub(*n.verifiedAt.Load())
-		if unverifiedFor > 2*n.pauseThreshold() && n.isOverloaded() {
+		if now.Sub(*n.verifiedAt.Load()) > 2*n.pauseThreshold() && n.isOverloaded() {
 			lead.lessor.Resume(now, n.State())
 			continue
 		}
-		// Any leader keeps its term through a short loss of contact. The leases get as much time as
-		// after an election, so that repeated losses cannot keep the lease of a dead primary alive.
-		if unverifiedFor > n.opts.HeartbeatTimeout && n.isMajoritySilent(votersOf(raftNode)) {
-			lead.lessor.Promote(now, n.State())
+		if n.checkForSilence(lead); lead.isInSilenceGrace() {
 			continue
 		}
 		select {
@@ -134,8 +130,8 @@ func (n *Node) expireLeases(lead *leadership, raftNode *raft.Raft, expiry cluste
 	if time.Since(detectedAt) > n.pauseThreshold() {
 		return // The process was paused, or the verification was slow. The next tick decides again.
 	}
-	if !lead.lessor.AreOverdue(time.Now(), expiry.IDs) {
-		return // The leases were extended, because the majority was silent during the verification.
+	if lead.isInSilenceGrace() {
+		return // The majority was silent during the verification.
 	}
 	// The timeout of ctx does not apply here. The leases must stay marked as expiring until the
 	// outcome of the entry is known, or a renewal could be acknowledged for a lease that this entry

@@ -57,8 +57,8 @@ type Options struct {
 	OnConnRejected func(port string, remote net.Addr, err error)
 
 	// HeartbeatTimeout is how long a follower waits without contact before it starts an election. A
-	// leader steps down after the same time without contact with a majority, and sends heartbeats
-	// three to seven times as often. The default is 1 s, and [UseLANTimeouts] sets 300 ms.
+	// leader sends three to seven heartbeats in this time, and steps down after twice this time
+	// without contact with a majority. The default is 1 s, and [UseLANTimeouts] sets 300 ms.
 	HeartbeatTimeout time.Duration
 	// ElectionTimeout is Raft's election timeout, and also the margin that a new leader adds to
 	// every lease. The default is HeartbeatTimeout.

@@ -87,18 +87,6 @@ func (n *Node) leaderLeaseTimeout() time.Duration {
 	return max(n.majorityTimeout(), minLeaderLeaseFactor*n.opts.HeartbeatTimeout)
 }
 
-// isMajoritySilent reports whether this leader has had no response from a majority of the voters
-// within [Node.majorityTimeout].
-func (n *Node) isMajoritySilent(voters []string) bool {
-	timeout, responding := n.majorityTimeout(), 0
-	for _, name := range voters {
-		if name == n.opts.Name || time.Since(n.peers.get(name).lastAppendResponse) <= timeout {
-			responding++
-		}
-	}
-	return responding <= len(voters)/2
-}
-
 // majorityTimeout returns how long a leader may have to wait for a majority that is working. It
 // allows for the stalls of all witnesses, including its own.
 func (n *Node) majorityTimeout() time.Duration {

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -91,4 +92,43 @@ func TestFollowersAnswerHeartbeatsDuringASlowWrite(t *testing.T) {
 		l.put("/k", "v")
 		must.Equal(t, l.leader().Term(), term, "as the term after the write")
 	})
+}
+
+// Raft repeats a stored vote without comparing the logs. A crash between the two writes of a vote
+// must therefore not leave the new term together with the candidate of an earlier term.
+func TestInterruptedVoteIsNotAVoteForAnEarlierCandidate(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		stable := l.follower().stores.stable.(watchedStable)
+		disk := &crashingStore{InmemStore: raft.NewInmemStore(), writesLeft: 3}
+		stable.StableStore, stable.gate = disk, new(voteGate)
+		vote := func(term uint64, candidate string) error {
+			return errors.Join(stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte(candidate)))
+		}
+		must.NoError(t, vote(1, "a"))
+		if vote(2, "b") == nil {
+			t.Fatal("the interrupted vote succeeded")
+		}
+		must.Equal(t, must.Get(disk.GetUint64(stableVoteTerm))(t), 1, "as the term of the last complete vote")
+	})
+}
+
+// crashingStore is a stable store that loses all writes after the given number.
+type crashingStore struct {
+	*raft.InmemStore
+	writesLeft int
+}
+
+func (s *crashingStore) write(do func() error) error {
+	if s.writesLeft--; s.writesLeft < 0 {
+		return errors.New("the machine has crashed")
+	}
+	return do()
+}
+
+func (s *crashingStore) Set(k, v []byte) error {
+	return s.write(func() error { return s.InmemStore.Set(k, v) })
+}
+
+func (s *crashingStore) SetUint64(k []byte, v uint64) error {
+	return s.write(func() error { return s.InmemStore.SetUint64(k, v) })
 }

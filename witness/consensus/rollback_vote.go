@@ -27,6 +27,8 @@ type voteGate struct {
 	lastRequest raft.RequestVoteRequest
 	// deferredTerm is the term of a vote whose candidate has not been written yet, or nil.
 	deferredTerm *uint64
+	// isDeferredVoteGated is set if the gate was active when that vote began.
+	isDeferredVoteGated bool
 }
 
 var (
@@ -65,19 +67,16 @@ func (g *voteGate) isActiveLocked() bool {
 	return g.floor != position{}
 }
 
-// deferVoteTerm is called when Raft writes the term of a vote. If the gate is active, it holds the
-// term back until the candidate is known, and returns true. The caller must then skip the write.
+// deferVoteTerm is called when Raft writes the term of a vote. It holds the term back until the
+// candidate is known, and the caller must skip the write.
 //
-// If the term were stored and the vote then rejected, the term would be paired with the candidate
-// of an earlier term. Raft would treat that pair as a vote that it has cast and may repeat.
-func (g *voteGate) deferVoteTerm(term uint64) (kept bool) {
+// If the term were stored and the vote then rejected or interrupted, the term would be paired with
+// the candidate of an earlier term. Raft would treat that pair as a vote that it has cast, and would
+// repeat the vote without comparing the logs.
+func (g *voteGate) deferVoteTerm(term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.deferredTerm = nil
-	if g.isActiveLocked() {
-		g.deferredTerm = &term
-	}
-	return g.deferredTerm != nil
+	g.deferredTerm, g.isDeferredVoteGated = &term, g.isActiveLocked()
 }
 
 // checkVote is called when Raft writes the candidate of a vote. If the gate was active for this
@@ -88,8 +87,8 @@ func (g *voteGate) checkVote(candidate []byte) (term *uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	term, g.deferredTerm = g.deferredTerm, nil
-	if term == nil {
-		return nil, nil
+	if term == nil || !g.isDeferredVoteGated {
+		return term, nil
 	}
 	candidateLogEnd := position{g.lastRequest.LastLogTerm, g.lastRequest.LastLogIndex}
 	// A vote of this witness for itself answers no request, so it is rejected too.

@@ -216,31 +216,33 @@ type watchedStable struct {
 // candidates whose log may lack entries that the witness has forgotten.
 //
 // Raft writes a vote in two steps, first the term and then the candidate, and grants it only if
-// both succeed. The gate defers the first write, so that rejecting the second leaves no partial
-// vote on disk.
+// both succeed. Set stores them in the opposite order. A crash in between then leaves the candidate
+// with an earlier term, which is harmless, because Raft rejects all requests of earlier terms.
 func (s watchedStable) Set(k, v []byte) error {
 	defer s.log.timer.startWrite()()
-	if bytes.Equal(k, stableVoteFor) {
-		if err := s.log.checkGeneration(); err != nil {
-			return err
-		}
-		term, err := s.gate.checkVote(v)
-		if err == nil && term != nil {
-			err = s.log.detectReadOnly(s.StableStore.SetUint64(stableVoteTerm, *term))
-		}
-		if err != nil {
-			return err
-		}
+	if !bytes.Equal(k, stableVoteFor) {
+		return s.log.detectReadOnly(s.StableStore.Set(k, v))
 	}
-	return s.log.detectReadOnly(s.StableStore.Set(k, v))
+	if err := s.log.checkGeneration(); err != nil {
+		return err
+	}
+	term, err := s.gate.checkVote(v)
+	if err != nil {
+		return err
+	}
+	if err := s.log.detectReadOnly(s.StableStore.Set(k, v)); err != nil || term == nil {
+		return err
+	}
+	return s.log.detectReadOnly(s.StableStore.SetUint64(stableVoteTerm, *term))
 }
 
-// SetUint64 implements raft.StableStore. It defers the term of a vote while the vote gate is active
-// (see Set). On a read-only disk, it hides a failed write of the current term, at which Raft would
-// panic. That is safe, because such a disk cannot store a vote or an entry either.
+// SetUint64 implements raft.StableStore. It defers the term of a vote (see Set). On a read-only
+// disk, it hides a failed write of the current term, at which Raft would panic. That is safe,
+// because such a disk cannot store a vote or an entry either.
 func (s watchedStable) SetUint64(k []byte, v uint64) error {
-	if bytes.Equal(k, stableVoteTerm) && s.gate.deferVoteTerm(v) {
-		return nil // Set stores the term together with the candidate, if the vote is allowed.
+	if bytes.Equal(k, stableVoteTerm) {
+		s.gate.deferVoteTerm(v) // Set stores the term after the candidate, if the vote is allowed.
+		return nil
 	}
 	defer s.log.timer.startWrite()()
 	err := s.log.detectReadOnly(s.StableStore.SetUint64(k, v))

@@ -48,6 +48,9 @@ func (n *Node) View() witness.View {
 			view.Unresponsive = append(view.Unresponsive, peer.Name)
 		}
 	}
+	if responding := len(view.Voters) - len(view.Unresponsive); responding <= len(view.Voters)/2 {
+		view.Unresponsive = nil // This leader may be the witness that is cut off.
+	}
 	view.Starvation = n.describeStarvation(view.Alive, view.Voters, leader)
 	if measured := n.detection.Load(); measured != nil {
 		view.MeasuredDetection = *measured
@@ -80,8 +83,12 @@ func (n *Node) LastRenewal(lease int64) (time.Duration, bool) {
 }
 
 // SinceRenewal returns the time since the last renewal of a lease, as [Node.LeaseInfo] reports it.
-// It returns false if this node is not the leader or has no such lease.
+// It returns false if this node is not the leader or has no such lease. It also returns false shortly
+// after the leader has lost contact with the majority, because clients could not renew then.
 func (n *Node) SinceRenewal(lease int64) (time.Duration, bool) {
+	if lead := n.activeLeadership(); lead != nil && lead.isInSilenceGrace() {
+		return 0, false
+	}
 	_, since, ok := n.LeaseInfo(lease)
 	return since, ok
 }

@@ -88,10 +88,10 @@ func New(electionTimeout time.Duration) *Lessor {
 	}
 }
 
-// Promote sets the deadlines of all leases when this witness becomes the Raft leader, and while it
-// has no contact with a majority. A lease gets the remaining time from its checkpoint in the log, or
-// else its full TTL, plus one election timeout. That margin covers renewals that the previous leader
-// acknowledged until this leader was elected.
+// Promote sets the deadlines of all leases when this witness becomes the Raft leader. A lease gets
+// the remaining time from its checkpoint in the log, or else its full TTL, plus one election
+// timeout. That margin covers renewals that the previous leader acknowledged until this leader was
+// elected.
 func (l *Lessor) Promote(now time.Time, s *witness.State) {
 	l.armAllLeases(now, s, true)
 }
@@ -223,17 +223,6 @@ func (l *Lessor) ensureTimer(now time.Time, s *witness.State, id int64) *leaseTi
 		l.schedule.ScheduleBy(id, t.checkpointAt)
 	}
 	return t
-}
-
-// AreOverdue reports whether the deadlines of all given leases have passed. [Lessor.Promote] and
-// [Lessor.Resume] can move a deadline after [Lessor.StartExpiry] has returned its lease.
-func (l *Lessor) AreOverdue(now time.Time, ids []int64) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return !slices.ContainsFunc(ids, func(id int64) bool {
-		t := l.timers[id]
-		return t == nil || now.Before(t.deadline)
-	})
 }
 
 // FinishExpiry clears the expiring state that [Lessor.StartExpiry] set, and wakes the waiting

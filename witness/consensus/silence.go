@@ -1,0 +1,39 @@
+package consensus
+
+import "time"
+
+// A leader keeps its term through a short loss of contact with the majority, which this file calls
+// a silence. During a silence, no lease can be renewed, and the leader does not know what the other
+// witnesses observe. Healthy primaries may therefore look failed, and the leader must not act on that.
+
+// silenceGraceFactor is the time that clients get to renew their leases after a silence, as a
+// multiple of the election timeout. It allows for TCP retransmissions, which are up to as far apart
+// as the silence was long.
+const silenceGraceFactor = 3
+
+// isMajoritySilent reports whether this leader has had no response from a majority of the voters
+// within [Node.majorityTimeout].
+func (n *Node) isMajoritySilent() bool {
+	voters, timeout, responding := votersOf(n.runningRaft()), n.majorityTimeout(), 0
+	for _, name := range voters {
+		if name == n.opts.Name || time.Since(n.peers.get(name).lastAppendResponse) <= timeout {
+			responding++
+		}
+	}
+	return responding <= len(voters)/2
+}
+
+// checkForSilence starts or prolongs the grace period of the leadership if the majority is silent.
+func (n *Node) checkForSilence(lead *leadership) {
+	if n.isMajoritySilent() {
+		end := time.Now().Add(silenceGraceFactor * n.opts.ElectionTimeout)
+		lead.silenceGraceEnd.Store(&end)
+	}
+}
+
+// isInSilenceGrace reports whether a silence is so recent that a missing renewal says nothing about
+// the lease's owner.
+func (l *leadership) isInSilenceGrace() bool {
+	end := l.silenceGraceEnd.Load()
+	return end != nil && time.Now().Before(*end)
+}
