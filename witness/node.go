@@ -36,7 +36,8 @@ type Node interface {
 	// the call. It returns [entry.ErrNoQuorum] if there is no leader.
 	Barrier(ctx context.Context) error
 	// SinceRenewal returns how long ago a lease was renewed or its timer was started. Only the
-	// leader tracks this, so the second result is false on other witnesses.
+	// leader tracks this, so the second result is false on other witnesses. It is also false shortly
+	// after the leader has lost contact with the majority.
 	SinceRenewal(lease int64) (time.Duration, bool)
 	// LastRenewal is like SinceRenewal, but counts only renewals by a client under this leader.
 	LastRenewal(lease int64) (time.Duration, bool)
@@ -52,7 +53,7 @@ type Node interface {
 	// itself, it is unknown whether the command was applied.
 	Propose(ctx context.Context, c entry.Command) (Result, error)
 	// ProposeLocal is like Propose, for commands that only the leader may issue. It fails if this
-	// witness is not the leader.
+	// witness is not the leader, or has recently lost contact with the majority.
 	ProposeLocal(ctx context.Context, c entry.Command) (Result, error)
 	// Call calls a method on the named witness, which may be this one, without using the Raft log.
 	Call(ctx context.Context, node, method string, req []byte) ([]byte, error)

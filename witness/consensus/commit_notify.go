@@ -67,7 +67,7 @@ func (h *commitNotifier) AppendEntries(
 	}
 	err := h.send(id, addr, req, res)
 	if err == nil {
-		h.node.peers.update(string(id), func(p *peerInfo) { p.lastAppendResponse = time.Now() })
+		h.node.recordAppendResponse(string(id))
 	}
 	succeeded := err == nil && res.Success
 	isHeartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0

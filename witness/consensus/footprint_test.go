@@ -358,7 +358,24 @@ func TestSuddenSilenceDelaysLeaseExpiry(t *testing.T) {
 	}
 }
 
-// An unreliable link must not postpone the failover of a dead primary forever.
+// The silence ends between two checks of the lease deadlines.
+func TestShortestSilenceStartsAGracePeriod(t *testing.T) {
+	for offset := time.Duration(0); offset < 200*time.Millisecond; offset += 20 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+			lead := l.awaitUpgraded()
+			l.stop(l.follower().name)
+			grantLease(t, lead.Node, 7, 20)
+			time.Sleep(2*time.Second + offset)
+			l.isolateFor(1010*time.Millisecond, lead.name)
+			time.Sleep(time.Second)
+			_, isKnown := lead.SinceRenewal(7)
+			must.Equal(t, isKnown, false, "for the age of a renewal just after the silence")
+		})
+	}
+}
+
+// Silences do not add up, so the lease of a dead primary expires once a grace period has ended.
 func TestRepeatedSilencesDoNotKeepALeaseAlive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
@@ -389,12 +406,17 @@ func TestLeaderDecidesNothingDuringASilence(t *testing.T) {
 			t.Errorf("a decision during the silence gave %v", err)
 		}
 		time.Sleep(time.Second)
+		must.Equal(t, len(lead.View().Unresponsive), 0, "as the number of failed followers just after the silence")
+		if _, err := lead.ProposeLocal(t.Context(), entry.Noop{}); !errors.Is(err, entry.ErrNoQuorum) {
+			t.Errorf("a decision just after the silence gave %v", err)
+		}
 		_, isKnown := lead.SinceRenewal(7)
 		must.Equal(t, isKnown, false, "for the age of a renewal just after the silence")
 		time.Sleep(4 * time.Second)
 		since, _ := lead.SinceRenewal(7)
 		must.Equal(t, since > 6*time.Second, true, "for the full age of the renewal")
 		must.Equal(t, len(lead.View().Unresponsive), 1, "as the number of failed followers after the silence")
+		must.Get(lead.ProposeLocal(t.Context(), entry.Noop{}))(t)
 	})
 }
 

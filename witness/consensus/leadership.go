@@ -34,8 +34,8 @@ type leadership struct {
 
 	resetter checkpointResetter
 
-	// silenceGraceEnd is when leases may expire again after a loss of contact with the majority. It
-	// is nil if there was no such loss. See silence.go.
+	// silenceGraceEnd is when the leader may make decisions again after a loss of contact with the
+	// majority. It is nil if there was no such loss. See silence.go.
 	silenceGraceEnd atomic.Pointer[time.Time]
 
 	// transfers counts the leadership transfers in progress, during which

@@ -54,7 +54,7 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 			lead.lessor.Resume(now, n.State())
 			continue
 		}
-		if n.checkForSilence(lead); lead.isInSilenceGrace() {
+		if n.isInSilenceGrace() {
 			continue
 		}
 		select {
@@ -130,7 +130,7 @@ func (n *Node) expireLeases(lead *leadership, raftNode *raft.Raft, expiry cluste
 	if time.Since(detectedAt) > n.pauseThreshold() {
 		return // The process was paused, or the verification was slow. The next tick decides again.
 	}
-	if lead.isInSilenceGrace() {
+	if n.isInSilenceGrace() {
 		return // The majority was silent during the verification.
 	}
 	// The timeout of ctx does not apply here. The leases must stay marked as expiring until the

@@ -91,14 +91,14 @@ func proposalError(res witness.Result, err error) error {
 }
 
 // ProposeLocal is like Propose, for commands that only a leader may issue, such as failover
-// decisions. It never forwards the command, and fails immediately on a node that is not the leader
-// or has lost contact with the majority.
+// decisions. It never forwards the command, and fails immediately on a node that is not the leader.
+// It also fails while the leader has no contact with the majority, and shortly afterwards.
 //
 // A conclusion that a leader has drawn from its own view of time must not be committed by a
 // successor, which may have heard from the primary since.
 func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	lead := n.activeLeadership()
-	if lead == nil || n.isMajoritySilent() {
+	if lead == nil || n.isInSilenceGrace() {
 		return witness.Result{}, errNotLeading
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

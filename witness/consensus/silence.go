@@ -23,17 +23,32 @@ func (n *Node) isMajoritySilent() bool {
 	return responding <= len(voters)/2
 }
 
-// checkForSilence starts or prolongs the grace period of the leadership if the majority is silent.
-func (n *Node) checkForSilence(lead *leadership) {
+// recordSilence starts or prolongs the grace period of the leadership if the majority is silent.
+func (n *Node) recordSilence(lead *leadership) {
 	if n.isMajoritySilent() {
 		end := time.Now().Add(silenceGraceFactor * n.opts.ElectionTimeout)
 		lead.silenceGraceEnd.Store(&end)
 	}
 }
 
-// isInSilenceGrace reports whether a silence is so recent that a missing renewal says nothing about
-// the lease's owner.
-func (l *leadership) isInSilenceGrace() bool {
-	end := l.silenceGraceEnd.Load()
+// recordAppendResponse records that a follower has responded to this leader. The response may end a
+// silence that nothing else has noticed yet, so that silence is recorded first.
+func (n *Node) recordAppendResponse(name string) {
+	isAfterGap := time.Since(n.peers.get(name).lastAppendResponse) > n.opts.HeartbeatTimeout
+	if lead := n.activeLeadership(); lead != nil && isAfterGap {
+		n.recordSilence(lead)
+	}
+	n.peers.update(name, func(p *peerInfo) { p.lastAppendResponse = time.Now() })
+}
+
+// isInSilenceGrace reports whether this node is a leader whose majority is silent, or was silent so
+// recently that clients and other witnesses may not have reconnected yet.
+func (n *Node) isInSilenceGrace() bool {
+	lead := n.activeLeadership()
+	if lead == nil {
+		return false
+	}
+	n.recordSilence(lead)
+	end := lead.silenceGraceEnd.Load()
 	return end != nil && time.Now().Before(*end)
 }

@@ -48,7 +48,8 @@ func (n *Node) View() witness.View {
 			view.Unresponsive = append(view.Unresponsive, peer.Name)
 		}
 	}
-	if responding := len(view.Voters) - len(view.Unresponsive); responding <= len(view.Voters)/2 {
+	lacksMajority := len(view.Voters)-len(view.Unresponsive) <= len(view.Voters)/2
+	if len(view.Unresponsive) > 0 && (lacksMajority || n.isInSilenceGrace()) {
 		view.Unresponsive = nil // This leader may be the witness that is cut off.
 	}
 	view.Starvation = n.describeStarvation(view.Alive, view.Voters, leader)
@@ -86,7 +87,7 @@ func (n *Node) LastRenewal(lease int64) (time.Duration, bool) {
 // It returns false if this node is not the leader or has no such lease. It also returns false shortly
 // after the leader has lost contact with the majority, because clients could not renew then.
 func (n *Node) SinceRenewal(lease int64) (time.Duration, bool) {
-	if lead := n.activeLeadership(); lead != nil && lead.isInSilenceGrace() {
+	if n.isInSilenceGrace() {
 		return 0, false
 	}
 	_, since, ok := n.LeaseInfo(lease)
