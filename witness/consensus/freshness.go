@@ -25,6 +25,7 @@ import (
 func (n *Node) trackFreshness(ctx context.Context) {
 	caughtUp, wasLeader := false, false
 	var lastContact time.Time
+	var confirmedAt time.Time // It is the last time at which the leader confirmed the state.
 	for n.awaitFreshnessCheck(ctx, caughtUp || wasLeader) {
 		isLeader := n.IsLeader()
 		if isLeader || wasLeader {
@@ -39,15 +40,22 @@ func (n *Node) trackFreshness(ctx context.Context) {
 		}
 		// The second condition detects a gap that ended since the last check, or a pause of this
 		// process. The contact is recent again then, although entries were missed.
-		if n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(lastContact) > n.opts.ElectionTimeout {
+		hasGap := n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(lastContact) > n.opts.ElectionTimeout
+		if caughtUp && hasGap {
+			// The checks since the start of the gap assumed that the contact would continue. That
+			// must be undone, because Raft's next contact does not show that the state is current.
+			n.freshAt.Store(new(confirmedAt))
 			caughtUp = false
 		}
 		lastContact = n.runningRaft().LastContact()
 		// The time is taken before the barrier, which only covers what was committed before its
 		// call.
 		began := time.Now()
-		if !caughtUp {
-			caughtUp = n.catchUp(ctx)
+		switch {
+		case !caughtUp:
+			caughtUp, confirmedAt = n.catchUp(ctx), began
+		case lastContact.After(confirmedAt):
+			confirmedAt = lastContact
 		}
 		if caughtUp {
 			n.freshAt.Store(&began)

@@ -5,6 +5,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/entry"
@@ -132,16 +134,61 @@ func TestSteppingDownDoesNotResetContactAge(t *testing.T) {
 	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
 		old := l.awaitUpgraded()
 		l.isolate(old.name)
-		cut := time.Now()
-		time.Sleep(old.opts.ElectionTimeout) // A lower age is reported as 0.
-		for range 3000 {
-			time.Sleep(time.Millisecond)
-			if age := old.ContactAge(); age < time.Since(cut) {
-				t.Fatalf("the witness has been isolated for %s, but reports a contact age of only %s",
-					time.Since(cut), age)
-			}
-		}
+		checkContactAgeCountsFrom(t, old, time.Now())
 	})
+}
+
+// The same applies to a witness that wins an election, but loses the majority before it has
+// committed its first entry.
+func TestFailedLeadershipDoesNotResetContactAge(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		old, successor := l.awaitUpgraded(), l.follower()
+		l.awaitConvergence()
+		time.Sleep(time.Second)
+		l.disks[successor.name].log.latency.Store(int64(200 * time.Millisecond))
+		go func() { _ = old.TransferLeadership(t.Context(), successor.name) }() // The next line checks the result.
+		waitUntil(t, "the successor wins", func() bool { return successor.runningRaft().State() == raft.Leader })
+		must.Equal(t, successor.IsLeader(), false, "for the active leadership before the cut")
+		l.isolate(successor.name)
+		checkContactAgeCountsFrom(t, successor, time.Now())
+	})
+}
+
+// A single heartbeat after a partition must not lower the contact age, because the follower may
+// have missed entries.
+func TestContactAgeGrowsUntilAFollowerHasCaughtUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
+		l.net.SetDelay(randomDelay(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
+		l.awaitUpgraded()
+		follower := l.follower()
+		time.Sleep(time.Second)
+		cut := time.Now()
+		l.isolateFor(2*time.Second, follower.name)
+		healed := time.Now()
+		hasContact := func() bool { return !follower.runningRaft().LastContact().Before(healed) }
+		for i := 0; i < 10_000 && !hasContact(); i++ {
+			time.Sleep(time.Millisecond)
+		}
+		must.Equal(t, hasContact(), true, "for a heartbeat after the partition")
+		l.isolate(follower.name)
+		checkContactAgeCountsFrom(t, follower, cut.Add(100*time.Millisecond)) // Packets were still in transit.
+	})
+}
+
+// checkContactAgeCountsFrom checks for three seconds that the contact age is at least the time since
+// cut. It first waits for one election timeout, because a lower age is reported as 0.
+func checkContactAgeCountsFrom(t *testing.T, r *runningNode, cut time.Time) {
+	t.Helper()
+	time.Sleep(r.opts.ElectionTimeout)
+	for range 3000 {
+		time.Sleep(time.Millisecond)
+		if age := r.ContactAge(); age < time.Since(cut) {
+			t.Errorf("the witness was isolated %s ago, but reports a contact age of only %s", time.Since(cut), age)
+			return
+		}
+	}
 }
 
 func TestNoClientIsAdmittedBeforeTheLogIsApplied(t *testing.T) {
