@@ -68,6 +68,7 @@ const (
 const (
 	proposeTimeout = 5 * time.Second
 	checkInterval  = 5 * time.Second
+	importTimeout  = 10 * time.Second // A request waits this long for the import of the CA.
 )
 
 // Run maintains the CA and the certificates, and admits new witnesses, until ctx is done. It
@@ -266,10 +267,40 @@ func (k *CertManager) decryptKeys(a *membership.CA) (key, gossip string, err err
 	return key, gossip, err
 }
 
+// isImportPending reports whether this witness has a CA key file, and the replicated state has no CA
+// yet. That is the case for a moment after the first election of a new witness cluster.
+func (k *CertManager) isImportPending() bool {
+	if k.Identity == nil || k.Node.State().CA() != nil {
+		return false
+	}
+	_, err := os.Stat(k.identityPath(pki.CAKeyFile))
+	return err == nil
+}
+
+// awaitCA is like loadCA, but first waits for up to importTimeout if the import is pending.
+func (k *CertManager) awaitCA(ctx context.Context) (*pki.CA, error) {
+	ctx, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
+	for k.isImportPending() {
+		if !retry.Sleep(ctx, 100*time.Millisecond) {
+			break
+		}
+	}
+	ca, _, err := k.loadCA()
+	return ca, err
+}
+
 // loadCA returns the built-in CA with its private key, and the stored gossip key. The error has
-// entry.CodeNotFound if there is no built-in CA, and entry.CodeNoQuorum if this witness cannot
-// decrypt the key yet.
+// entry.CodeNotFound if there is no built-in CA, and entry.CodeNoQuorum if the CA has not been
+// imported yet or this witness cannot decrypt the key yet.
 func (k *CertManager) loadCA() (*pki.CA, string, error) {
+	if k.isImportPending() {
+		return nil, "", &entry.Error{
+			Code: entry.CodeNoQuorum,
+			Msg: "cannot issue a certificate, because the witnesses have not imported the CA key yet. " +
+				"Try again in a few seconds. If the error remains, check `witnessctl status` and the log of witnessd",
+		}
+	}
 	a := k.Node.State().CA()
 	if a == nil {
 		return nil, "", &entry.Error{

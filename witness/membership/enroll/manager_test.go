@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
@@ -117,6 +118,42 @@ func TestCAKeyMovesIntoTheState(t *testing.T) {
 	}
 }
 
+// A new witness becomes the leader before it has imported the CA. A request in between must not
+// report that there is no built-in CA.
+func TestRequestsBeforeTheCAIsImported(t *testing.T) {
+	csr := string(must.Get(pki.NewCSR(must.Get(pki.NewKey())(t)))(t))
+	requests := map[string]func(context.Context, *CertManager) error{
+		"invitation": func(ctx context.Context, k *CertManager) error {
+			_, err := k.Invite(ctx, "", "", time.Hour, membership.Inviter{By: "ann"})
+			return err
+		},
+		"certificate": func(ctx context.Context, k *CertManager) error {
+			_, _, err := k.Issue(ctx, pki.KindQdevice, "labcluster", csr, 0, "ann")
+			return err
+		},
+	}
+	for name, send := range requests {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				k, _ := newFirstWitness(t, pki.WitnessCertLifetime, 0)
+				must.Equal(t, entry.ErrorCode(send(t.Context(), k)), entry.CodeNoQuorum, "if the import does not end")
+
+				result := make(chan error, 1)
+				go func() { result <- send(t.Context(), k) }()
+				time.Sleep(time.Second)
+				must.NoError(t, k.importCA(t.Context()))
+				must.NoError(t, <-result)
+
+				k, _ = newFirstWitness(t, pki.WitnessCertLifetime, 0)
+				must.NoError(t, os.Remove(k.identityPath(pki.CAKeyFile)))
+				start := time.Now()
+				must.Equal(t, entry.ErrorCode(send(t.Context(), k)), entry.CodeNotFound, "without a built-in CA")
+				must.Equal(t, time.Since(start), 0, "as the simulated wait without a built-in CA")
+			})
+		})
+	}
+}
+
 // TestRenewal checks that a certificate is renewed only after two thirds of its lifetime.
 func TestRenewal(t *testing.T) {
 	for _, tc := range []struct {
@@ -165,10 +202,6 @@ func newInvitation(t *testing.T, k *CertManager) (secret, request string) {
 
 func TestJoin(t *testing.T) {
 	k, n := newFirstWitness(t, pki.WitnessCertLifetime, 0)
-	if _, err := k.Invite(t.Context(), "", "", time.Hour, membership.Inviter{By: "ann"}); entry.ErrorCode(err) !=
-		entry.CodeNotFound {
-		t.Errorf("got %v for a join token without a CA, want not found", err)
-	}
 	must.NoError(t, k.importCA(t.Context()))
 	secret, request := newInvitation(t, k)
 	j := JoinRequest{Secret: secret, Name: "w2", Address: "10.0.2.11", Peer: "10.0.2.11:7400", CSR: request}

@@ -42,7 +42,7 @@ type JoinResult struct {
 func (k *CertManager) Invite(
 	ctx context.Context, name, address string, ttl time.Duration, by membership.Inviter,
 ) (string, error) {
-	ca, _, err := k.loadCA()
+	ca, err := k.awaitCA(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -192,7 +192,7 @@ func (k *CertManager) Issue(
 	if err != nil {
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
-	ca, _, err := k.loadCA()
+	ca, err := k.awaitCA(ctx)
 	if err != nil {
 		return "", "", err
 	}
