@@ -267,14 +267,18 @@ func (k *CertManager) decryptKeys(a *membership.CA) (key, gossip string, err err
 	return key, gossip, err
 }
 
-// isImportPending reports whether this witness has a CA key file, and the replicated state has no CA
-// yet. That is the case for a moment after the first election of a new witness cluster.
+// isImportPending reports whether this witness has a valid CA key file, and the replicated state has
+// no CA yet. That is the case for a moment after the first election of a new witness cluster.
 func (k *CertManager) isImportPending() bool {
 	if k.Identity == nil || k.Node.State().CA() != nil {
 		return false
 	}
-	_, err := os.Stat(k.identityPath(pki.CAKeyFile))
-	return err == nil
+	raw, err := os.ReadFile(k.identityPath(pki.CAKeyFile))
+	if err != nil {
+		return false
+	}
+	ca, _, _ := findCAForKey(raw, k.Identity.Current().CACerts) // importCA reports an invalid file.
+	return ca != nil
 }
 
 // awaitCA is like loadCA, but first waits for up to importTimeout if the import is pending.
@@ -298,7 +302,8 @@ func (k *CertManager) loadCA() (*pki.CA, string, error) {
 		return nil, "", &entry.Error{
 			Code: entry.CodeNoQuorum,
 			Msg: "cannot issue a certificate, because the witnesses have not imported the CA key yet. " +
-				"Try again in a few seconds. If the error remains, check `witnessctl status` and the log of witnessd",
+				"Try again in a few seconds. If the error persists, check that the Raft leader also has the file " +
+				k.identityPath(pki.CAKeyFile) + ", and read the leader's log",
 		}
 	}
 	a := k.Node.State().CA()

@@ -145,8 +145,10 @@ func TestRequestsBeforeTheCAIsImported(t *testing.T) {
 				must.NoError(t, <-result)
 
 				k, _ = newFirstWitness(t, pki.WitnessCertLifetime, 0)
-				must.NoError(t, os.Remove(k.identityPath(pki.CAKeyFile)))
 				start := time.Now()
+				must.NoError(t, os.WriteFile(k.identityPath(pki.CAKeyFile), []byte("not a key"), 0o600))
+				must.Equal(t, entry.ErrorCode(send(t.Context(), k)), entry.CodeNotFound, "with an invalid key file")
+				must.NoError(t, os.Remove(k.identityPath(pki.CAKeyFile)))
 				must.Equal(t, entry.ErrorCode(send(t.Context(), k)), entry.CodeNotFound, "without a built-in CA")
 				must.Equal(t, time.Since(start), 0, "as the simulated wait without a built-in CA")
 			})
