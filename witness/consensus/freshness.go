@@ -25,7 +25,6 @@ import (
 func (n *Node) trackFreshness(ctx context.Context) {
 	caughtUp, wasLeader := false, false
 	var lastContact time.Time
-	var confirmedAt time.Time // It is the last time at which the leader confirmed the state.
 	for n.awaitFreshnessCheck(ctx, caughtUp || wasLeader) {
 		isLeader := n.IsLeader()
 		if isLeader || wasLeader {
@@ -38,29 +37,41 @@ func (n *Node) trackFreshness(ctx context.Context) {
 		if wasLeader = isLeader; isLeader {
 			continue
 		}
+		if n.rewindFreshnessIfElected() {
+			caughtUp = false
+			continue
+		}
 		// The second condition detects a gap that ended since the last check, or a pause of this
 		// process. The contact is recent again then, although entries were missed.
-		hasGap := n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(lastContact) > n.opts.ElectionTimeout
-		if caughtUp && hasGap {
-			// The checks since the start of the gap assumed that the contact would continue. That
-			// must be undone, because Raft's next contact does not show that the state is current.
-			n.freshAt.Store(new(confirmedAt))
+		if n.leaderContactAge() > n.opts.ElectionTimeout || time.Since(lastContact) > n.opts.ElectionTimeout {
 			caughtUp = false
 		}
 		lastContact = n.runningRaft().LastContact()
 		// The time is taken before the barrier, which only covers what was committed before its
 		// call.
 		began := time.Now()
-		switch {
-		case !caughtUp:
-			caughtUp, confirmedAt = n.catchUp(ctx), began
-		case lastContact.After(confirmedAt):
-			confirmedAt = lastContact
+		if !caughtUp {
+			caughtUp = n.catchUp(ctx)
 		}
 		if caughtUp {
 			n.freshAt.Store(&began)
 		}
 	}
+}
+
+// rewindFreshnessIfElected reports whether this node has won an election, but is not the active
+// leader yet. If so, it moves n.freshAt back to the last contact before the election. The node may
+// step down without ever becoming active, and Raft then overwrites the time of that contact.
+func (n *Node) rewindFreshnessIfElected() bool {
+	raftNode := n.runningRaft()
+	contact := raftNode.LastContact() // This is read first, in case the node steps down now.
+	if raftNode.State() != raft.Leader || !n.InService() {
+		return false
+	}
+	if freshAt := n.freshAt.Load(); freshAt != nil && contact.Before(*freshAt) {
+		n.freshAt.Store(&contact)
+	}
+	return true
 }
 
 // catchUp waits, for at most one election timeout, until the local state contains everything that

@@ -155,28 +155,6 @@ func TestFailedLeadershipDoesNotResetContactAge(t *testing.T) {
 	})
 }
 
-// A single heartbeat after a partition must not lower the contact age, because the follower may
-// have missed entries.
-func TestContactAgeGrowsUntilAFollowerHasCaughtUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l := newSimulatedCluster(t, useDefaultTimeouts, abc...)
-		l.net.SetDelay(randomDelay(7, 10*time.Millisecond, 20*time.Millisecond, 0, 1))
-		l.awaitUpgraded()
-		follower := l.follower()
-		time.Sleep(time.Second)
-		cut := time.Now()
-		l.isolateFor(2*time.Second, follower.name)
-		healed := time.Now()
-		hasContact := func() bool { return !follower.runningRaft().LastContact().Before(healed) }
-		for i := 0; i < 10_000 && !hasContact(); i++ {
-			time.Sleep(time.Millisecond)
-		}
-		must.Equal(t, hasContact(), true, "for a heartbeat after the partition")
-		l.isolate(follower.name)
-		checkContactAgeCountsFrom(t, follower, cut.Add(100*time.Millisecond)) // Packets were still in transit.
-	})
-}
-
 // checkContactAgeCountsFrom checks for three seconds that the contact age is at least the time since
 // cut. It first waits for one election timeout, because a lower age is reported as 0.
 func checkContactAgeCountsFrom(t *testing.T, r *runningNode, cut time.Time) {

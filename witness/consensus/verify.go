@@ -308,8 +308,9 @@ func votersOf(r *raft.Raft) []string {
 	return out
 }
 
-// ContactAge returns the time since the last confirmed contact with a quorum, which is also the
-// maximum age of [Node.State]. It returns the maximum Duration if there was no contact.
+// ContactAge returns the time since the last confirmed contact with a quorum, which is an estimate
+// of the age of [Node.State]. It returns the maximum Duration if there was no contact. A caller that
+// needs the current state must use [Node.Barrier].
 //
 // On an active leader, it is the time since a verification round or the first entry of the term
 // confirmed the leadership, and is reported as 0 up to one election timeout. On other nodes, it is
