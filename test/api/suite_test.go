@@ -41,6 +41,11 @@ clusters:
 - {name: moved, kind: lease, fencing: none, ttl: 10m, members: [{name: a, host: db10}, {name: b, host: db11}]}
 plans:
 - {name: gated, clusters: [held], steps: [{id: gate, kind: approve, timeout: 2s}]}
+- name: reviewed
+  clusters: [held]
+  steps:
+  - {id: first, kind: approve, timeout: 1h}
+  - {id: second, kind: approve, timeout: 1h}
 - name: slow
   clusters: [moved]
   steps:
@@ -131,8 +136,9 @@ type exampleRequest struct {
 }
 
 // prepareExamples returns requests for the operations that succeed only in a state that random
-// requests rarely reach. It also creates that state: the plan "slow" waits for an agent, and member b
-// has replaced member a as the primary of the cluster "moved". config is the current configuration.
+// requests rarely reach. It also creates that state: the plan "slow" waits for an agent, the plan
+// "reviewed" waits for an approval, and member b has replaced member a as the primary of the cluster
+// "moved". config is the current configuration.
 func (env *testEnv) prepareExamples(config string) []exampleRequest {
 	env.t.Helper()
 	post := func(path, body string, response any) {
@@ -172,8 +178,13 @@ func (env *testEnv) prepareExamples(config string) []exampleRequest {
 	post("/v1/leases/moved/release", "{"+memberFields("a")+`,"leave":true}`, nil)
 	acquire("b")
 
+	post("/v1/plans/reviewed/executions", `{"reason":"a test"}`, &started)
+	reviewed := fmt.Sprint("/v1/executions/", started.Execution.ID)
+
 	execution := fmt.Sprint("/v1/executions/", id)
 	return []exampleRequest{
+		{"approve-execution", reviewed + "/approve", `{"step":"first","reason":"a test"}`},
+		{"deny-execution", reviewed + "/deny", `{"step":"second","reason":"a test"}`},
 		{"pause-execution", execution + "/pause", `{"reason":"a test"}`},
 		{"resume-execution", execution + "/resume", `{"reason":"a test"}`},
 		{"end-task", fmt.Sprintf("/v1/clusters/moved/tasks/%d/warm", id), `{"host":"db10","ok":true,"text":"done"}`},
