@@ -198,6 +198,7 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 	defer c.mu.Unlock()
 	delete(c.busy, host)
 	c.rescheduleCheck(host, time.Now().Add(next))
+	c.startBlocklistWatch(host, before, c.Node.State()) // takeDueHosts cannot schedule a busy host.
 	if err == nil && res.hasOff() && !wasInTouch {
 		c.seemsOff[host] = true
 	} else {

@@ -25,6 +25,16 @@ func (c *Checker) scheduleCheckBy(host string, due time.Time) {
 	}
 }
 
+// startBlocklistWatch schedules a check within RetryInterval if the host was blocklisted between the
+// two states. Pending actions cannot trigger that check, because Ceph can finish the fencing between
+// two ticks, and an administrator can add an entry. The caller must hold c.mu.
+func (c *Checker) startBlocklistWatch(name string, old, current *witness.State) {
+	h := current.Host(name)
+	if h.IsBlocklisted() && h.BlocklistIndex != old.Host(name).BlocklistIndex {
+		c.scheduleCheckBy(name, time.Now().Add(c.Timing.RetryInterval))
+	}
+}
+
 // mayRetryEarly reports whether a check has failed in a way that may be temporary, and can be
 // repeated without the risk of locking an account. A check logs in to all devices of the host, so no
 // device may have rejected the login. A fence agent does not report why it has failed.
@@ -70,6 +80,7 @@ func (c *Checker) takeDueHosts(s *witness.State) []string {
 	// lastReportIndex holds the log index of the last report that was handled, for each host with
 	// fence devices.
 	for name := range s.ChangedHosts(c.lastState) {
+		c.startBlocklistWatch(name, c.lastState, s)
 		for _, p := range s.Host(name).FencePaths {
 			lastIndex, hasDevices := c.lastReportIndex[name]
 			isNewReport := hasDevices && p.Index > lastIndex

@@ -37,16 +37,21 @@ func (b blocklist) Check(ctx context.Context) (fencing.Readiness, error) {
 	return fencing.NewReadiness(b.Read(ctx))
 }
 
+// addCephDevice configures the storage fence device "ceph", and replaces the fence steps of the host h3.
+func addCephDevice(t *testing.T, node *memlog.Node, steps ...host.FenceStep) {
+	old := node.State().Config
+	cfg := witness.Config{Devices: old.Devices, Hosts: slices.Clone(old.Hosts)}
+	cfg.Clusters = slices.Clone(old.Clusters)
+	cfg.Clusters[0].DataOnCeph = "f1"
+	cfg.Devices = append(slices.Clone(cfg.Devices),
+		host.Device{Name: "ceph", Driver: "ceph", Settings: map[string]string{"fsid": "f1"}})
+	cfg.Hosts[2].Fence = steps
+	node.Must(t, witness.Configure{Config: cfg})
+}
+
 func TestStorageFenceOfRunningHost(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
-		old := node.State().Config
-		cfg := witness.Config{Devices: old.Devices, Hosts: slices.Clone(old.Hosts)}
-		cfg.Clusters = slices.Clone(old.Clusters)
-		cfg.Clusters[0].DataOnCeph = "f1"
-		cfg.Devices = append(slices.Clone(cfg.Devices),
-			host.Device{Name: "ceph", Driver: "ceph", Settings: map[string]string{"fsid": "f1"}})
-		cfg.Hosts[2].Fence = append(slices.Clone(cfg.Hosts[2].Fence), host.FenceStep{Level: 2, Device: "ceph"})
-		node.Must(t, witness.Configure{Config: cfg})
+		addCephDevice(t, node, host.FenceStep{Level: 1, Device: "bmc"}, host.FenceStep{Level: 2, Device: "ceph"})
 		power := &bmc{state: fencing.PowerOn, refusesCommands: true}
 		ceph := blocklist{&bmc{state: fencing.PowerOn}}
 		f := newSilentFencer(power)
@@ -79,5 +84,51 @@ func TestStorageFenceOfRunningHost(t *testing.T) {
 		}
 		must.Equal(t, request(cluster.RequestUnblock, false).Fenced, false)
 		must.Equal(t, ceph.receivedCommands(), "off on")
+	})
+}
+
+// A witness must start to watch the blocklist even if it never saw the fencing action as pending,
+// or was checking the host at that time. The delays cover more than one routine check.
+func TestEarlyRemovalFromTheBlocklistIsNoticed(t *testing.T) {
+	// The fencing falls between two ticks of the checker with the first delay, and at varying offsets later.
+	for delay := time.Minute + 100*time.Millisecond; delay < 8*time.Minute; delay += 5100 * time.Millisecond {
+		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+			addCephDevice(t, node, host.FenceStep{Level: 1, Device: "ceph"})
+			ceph := blocklist{&bmc{state: fencing.PowerOn}}
+			f := newSilentFencer(&bmc{state: fencing.PowerOn})
+			f.Drivers["ceph"] = func(map[string]string) (fencing.Device, error) { return ceph, nil }
+			startLeaderLoop(t, node, f)
+			startChecker(t, node, f)
+			time.Sleep(delay)
+
+			node.Must(t, cluster.RequestCmd{Request: cluster.Request{
+				Kind: cluster.RequestFenceOff, Host: "h3", By: "anna", Reason: "hangs", AllowStorage: true,
+			}})
+			time.Sleep(25 * time.Second) // A check that was running has finished by then.
+			must.Equal(t, node.State().Host("h3").IsStorageFenced(), true)
+
+			ceph.set(func(b *bmc) { b.state = fencing.PowerOn })
+			time.Sleep(50 * time.Second)
+			if !node.State().Host("h3").HasLostStorageFence() {
+				t.Errorf("the removal was not noticed for a host that was fenced after %v", delay)
+			}
+		})
+	}
+}
+
+// An entry that a Ceph administrator has added is watched in the same way.
+func TestManualBlocklistEntryIsWatched(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+		addCephDevice(t, node, host.FenceStep{Level: 1, Device: "ceph"})
+		ceph := blocklist{&bmc{state: fencing.PowerOff}}
+		f := newSilentFencer(&bmc{state: fencing.PowerOn})
+		f.Drivers["ceph"] = func(map[string]string) (fencing.Device, error) { return ceph, nil }
+		startChecker(t, node, f)
+		time.Sleep(30 * time.Second)
+		must.Equal(t, node.State().Host("h3").Blocklist, host.BlocklistUnconfirmed)
+
+		ceph.set(func(b *bmc) { b.state = fencing.PowerOn })
+		time.Sleep(50 * time.Second)
+		must.Equal(t, node.State().Host("h3").Blocklist, host.BlocklistNone)
 	})
 }
