@@ -64,6 +64,8 @@ type Checker struct {
 	lastReportIndex map[string]uint64
 	// queue holds the time of the next check for each host that is not busy.
 	queue timerqueue.Queue[string]
+	// dueAfterCheck holds the earliest time for which a check of a busy host was requested.
+	dueAfterCheck map[string]time.Time
 	// busy is the set of hosts that are being checked.
 	busy      map[string]bool
 	lastState *witness.State // lastState is the state at the previous call of takeDueHosts.
@@ -89,6 +91,7 @@ func (c *Checker) initDefaults() {
 	c.lastCheckFailed = map[string]bool{}
 	c.retryDelay = map[string]time.Duration{}
 	c.lastReportIndex = map[string]uint64{}
+	c.dueAfterCheck = map[string]time.Time{}
 	c.busy = map[string]bool{}
 	c.seemsOff = map[string]bool{}
 	c.lastState = witness.New()
@@ -165,7 +168,8 @@ func (c *Checker) scheduleRecheck(host, device string) {
 
 // checkHost checks the devices of one host, reports changes, and schedules the next check. The next
 // check comes after RetryInterval instead of Interval if the report failed, a failure needs
-// confirmation, or a device may control another machine. After further failures, the delay grows.
+// confirmation, or a device may control another machine. The delay grows after further failures, and
+// whenever frequent checks could lock an account.
 func (c *Checker) checkHost(ctx context.Context, host string) {
 	if cfg := c.Node.State().Config; cfg.Host(host) != nil {
 		prepareHost(ctx, c.Fencer.openHost(cfg, cfg.Host(host)))
@@ -187,10 +191,12 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		trustItems = append(trustItems, obsoleteUnfinishedStops(before, &res)...)
 		// The location comes first, because it decides which hypervisor's device describes the host.
 		reported := c.proposeObservations(ctx, slices.Concat(items, c.changedLocation(before, &res), trustItems))
-		next = c.backOff(host, mayRetryEarly(before.Config, &res), next)
-		needsRecheck = needsRecheck || needsBlocklistWatch(before, &res)
-		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
-		if !reported || needsRecheck || mayHaveWrongDevice {
+		isUnsettled := !reported || hasWrongDevice || res.isInconclusive
+		mayLock := mayLockAccount(before.Config, &res)
+		needsBackoff := mayRetryEarly(before.Config, &res) || isUnsettled && mayLock
+		next = c.backOff(host, needsBackoff, next)
+		needsWatch := isUnsettled || before.Host(host).IsBlocklisted()
+		if needsRecheck || needsWatch && !mayLock {
 			next = c.Timing.RetryInterval
 		}
 	}
@@ -198,7 +204,10 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 	defer c.mu.Unlock()
 	delete(c.busy, host)
 	c.rescheduleCheck(host, time.Now().Add(next))
-	c.startBlocklistWatch(host, before, c.Node.State()) // takeDueHosts cannot schedule a busy host.
+	if due, isRequested := c.dueAfterCheck[host]; isRequested {
+		delete(c.dueAfterCheck, host)
+		c.scheduleCheckBy(host, due)
+	}
 	if err == nil && res.hasOff() && !wasInTouch {
 		c.seemsOff[host] = true
 	} else {

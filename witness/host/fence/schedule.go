@@ -17,22 +17,30 @@ func (c *Checker) rescheduleCheck(host string, due time.Time) {
 	c.scheduleCheckBy(host, due)
 }
 
-// scheduleCheckBy ensures that the host is checked no later than due. It does nothing if the host
-// has no fence devices or is being checked. The caller must hold c.mu.
+// scheduleCheckBy ensures that the host is checked no later than due, unless it has no fence devices.
+// A running check does not count, because it may have started before the event that requires this
+// check. The caller must hold c.mu.
 func (c *Checker) scheduleCheckBy(host string, due time.Time) {
-	if _, hasDevices := c.lastReportIndex[host]; hasDevices && !c.busy[host] {
+	if _, hasDevices := c.lastReportIndex[host]; !hasDevices {
+		return
+	}
+	if !c.busy[host] {
 		c.queue.ScheduleBy(host, due)
+		return
+	}
+	if earlier, isRequested := c.dueAfterCheck[host]; !isRequested || due.Before(earlier) {
+		c.dueAfterCheck[host] = due
 	}
 }
 
-// startBlocklistWatch schedules a check within RetryInterval if the host was blocklisted between the
-// two states. Pending actions cannot trigger that check, because Ceph can finish the fencing between
-// two ticks, and an administrator can add an entry. The caller must hold c.mu.
-func (c *Checker) startBlocklistWatch(name string, old, current *witness.State) {
-	h := current.Host(name)
-	if h.IsBlocklisted() && h.BlocklistIndex != old.Host(name).BlocklistIndex {
-		c.scheduleCheckBy(name, time.Now().Add(c.Timing.RetryInterval))
-	}
+// mayLockAccount reports whether a power device of the host may have rejected the login, so that
+// frequent checks could lock the account. A fence agent does not report why it has failed.
+func mayLockAccount(cfg *witness.Config, res *HostCheck) bool {
+	return slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool {
+		spec := cfg.Device(d.Device)
+		hasFailed := !d.Ready && !d.Passive && !spec.FencesStorage()
+		return hasFailed && (d.Definitive || spec.Driver == "agent") // A missing device is definitive.
+	})
 }
 
 // mayRetryEarly reports whether a check has failed in a way that may be temporary, and can be
@@ -80,7 +88,11 @@ func (c *Checker) takeDueHosts(s *witness.State) []string {
 	// lastReportIndex holds the log index of the last report that was handled, for each host with
 	// fence devices.
 	for name := range s.ChangedHosts(c.lastState) {
-		c.startBlocklistWatch(name, c.lastState, s)
+		// Pending actions cannot start the frequent checks of a blocklisted host, because Ceph can
+		// finish the fencing between two ticks, and an administrator can add an entry.
+		if h := s.Host(name); h.IsBlocklisted() && h.BlocklistIndex != c.lastState.Host(name).BlocklistIndex {
+			c.scheduleCheckBy(name, now.Add(c.Timing.RetryInterval))
+		}
 		for _, p := range s.Host(name).FencePaths {
 			lastIndex, hasDevices := c.lastReportIndex[name]
 			isNewReport := hasDevices && p.Index > lastIndex

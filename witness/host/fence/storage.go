@@ -92,16 +92,6 @@ func (c *HostCheck) addStorageReading(s *witness.State, states []fencing.DeviceS
 	}
 }
 
-// needsBlocklistWatch reports whether a host is checked at short intervals, so that a missing
-// blocklist entry is noticed soon. That must not lock the account of a device that rejects logins.
-func needsBlocklistWatch(s *witness.State, res *HostCheck) bool {
-	return s.Host(res.Host).IsBlocklisted() && !slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool {
-		spec := s.Config.Device(d.Device)
-		hasFailed := !d.Ready && !d.Passive && !spec.FencesStorage()
-		return hasFailed && (d.Definitive || spec.Driver == "agent")
-	})
-}
-
 // DescribeBlocklist returns the state of a storage fence device in words that imply no power state.
 func (d *DeviceCheck) DescribeBlocklist() string {
 	switch d.State {
