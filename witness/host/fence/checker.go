@@ -168,8 +168,9 @@ func (c *Checker) scheduleRecheck(host, device string) {
 
 // checkHost checks the devices of one host, reports changes, and schedules the next check. The next
 // check comes after RetryInterval instead of Interval if the report failed, a failure needs
-// confirmation, or a device may control another machine. The delay grows after further failures, and
-// whenever frequent checks could lock an account.
+// confirmation, or a device may control another machine. The delay grows after further failures. If
+// frequent checks could lock an account, it also grows for a wrong device, and a failed report is
+// repeated when there is a quorum again.
 func (c *Checker) checkHost(ctx context.Context, host string) {
 	if cfg := c.Node.State().Config; cfg.Host(host) != nil {
 		prepareHost(ctx, c.Fencer.openHost(cfg, cfg.Host(host)))
@@ -191,13 +192,17 @@ func (c *Checker) checkHost(ctx context.Context, host string) {
 		trustItems = append(trustItems, obsoleteUnfinishedStops(before, &res)...)
 		// The location comes first, because it decides which hypervisor's device describes the host.
 		reported := c.proposeObservations(ctx, slices.Concat(items, c.changedLocation(before, &res), trustItems))
-		isUnsettled := !reported || hasWrongDevice || res.isInconclusive
+		mayHaveWrongDevice := hasWrongDevice || res.isInconclusive
 		mayLock := mayLockAccount(before.Config, &res)
-		needsBackoff := mayRetryEarly(before.Config, &res) || isUnsettled && mayLock
+		needsBackoff := mayRetryEarly(before.Config, &res) || mayHaveWrongDevice && mayLock
 		next = c.backOff(host, needsBackoff, next)
-		needsWatch := isUnsettled || before.Host(host).IsBlocklisted()
-		if needsRecheck || needsWatch && !mayLock {
+		needsWatch := !reported || mayHaveWrongDevice || before.Host(host).IsBlocklisted()
+		switch {
+		case needsRecheck, needsWatch && !mayLock:
 			next = c.Timing.RetryInterval
+		case !reported:
+			c.awaitQuorum(ctx, c.Timing.Interval)
+			next = 0
 		}
 	}
 	c.mu.Lock()

@@ -1,11 +1,13 @@
 package fence
 
 import (
+	"context"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -33,8 +35,24 @@ func (c *Checker) scheduleCheckBy(host string, due time.Time) {
 	}
 }
 
+// awaitQuorum waits for RetryInterval, and then until this witness has a quorum. It waits at most for
+// limit in total.
+func (c *Checker) awaitQuorum(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for retry.Sleep(ctx, c.Timing.RetryInterval) {
+		barrierCtx, cancelBarrier := context.WithTimeout(ctx, proposeTimeout)
+		err := c.Node.Barrier(barrierCtx)
+		cancelBarrier()
+		if err == nil {
+			return
+		}
+	}
+}
+
 // mayLockAccount reports whether a power device of the host may have rejected the login, so that
-// frequent checks could lock the account. A fence agent does not report why it has failed.
+// frequent checks could lock the account. Every definitive error counts. A fence agent does not
+// report why it has failed.
 func mayLockAccount(cfg *witness.Config, res *HostCheck) bool {
 	return slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool {
 		spec := cfg.Device(d.Device)

@@ -46,7 +46,10 @@ func TestRejectedLoginIsRarelyRepeated(t *testing.T) {
 			memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
 				rejecting := newRejectingBMC()
 				f := newFencer(&bmc{state: tc.otherState})
-				f.Liveness = &fakeHost{alive: func() bool { return true }}
+				f.Liveness = &fakeHost{alive: func() bool {
+					time.Sleep(time.Millisecond) // Virtual time must pass in a check that is being canceled.
+					return true
+				}}
 				addSecondDevice(t, node, f, rejecting)
 				node.SetIsolated(tc.isIsolated)
 				startChecker(t, node, f)
@@ -59,16 +62,18 @@ func TestRejectedLoginIsRarelyRepeated(t *testing.T) {
 	}
 }
 
-func TestRejectedLoginIsReportedAfterShortLossOfQuorum(t *testing.T) {
-	memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
-		node.SetIsolated(true)
-		startChecker(t, node, newFencer(newRejectingBMC()))
-		time.Sleep(15 * time.Second)
-		node.SetIsolated(false)
-		time.Sleep(30 * time.Second)
-		ready, _ := node.State().FenceReadiness("h3", "w1")
-		must.Equal(t, ready, host.ReadyNo)
-	})
+func TestUncommittedReportFollowsSoonAfterQuorumReturns(t *testing.T) {
+	for outage := 10 * time.Second; outage < 20*time.Minute; outage += 37 * time.Second {
+		memlog.RunInVirtualTime(t, func(t *testing.T, node *memlog.Node) {
+			node.SetIsolated(true)
+			startChecker(t, node, newFencer(newRejectingBMC()))
+			time.Sleep(outage)
+			node.SetIsolated(false)
+			time.Sleep(20 * time.Second)
+			ready, _ := node.State().FenceReadiness("h3", "w1")
+			must.Equal(t, ready, host.ReadyNo, "after an outage of "+outage.String())
+		})
+	}
 }
 
 // slowBMC responds to a check after 4 s, with the result that it had at the start of the check.
