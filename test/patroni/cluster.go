@@ -172,8 +172,8 @@ func (c *Cluster) Start(t testing.TB, members ...*Member) {
 }
 
 // RestartFailed starts each Patroni again that has exited with an error on a running host. Debian's
-// systemd unit does the same with Restart=on-failure. Patroni 4.1.5 exits if its DCS does not
-// respond while it requests its first lease.
+// systemd unit does the same with Restart=on-failure. Patroni 3.0.2 and 4.1.5 exit if their
+// DCS does not respond while they request their first lease.
 func (c *Cluster) RestartFailed(t testing.TB) {
 	t.Helper()
 	for _, m := range c.Members {

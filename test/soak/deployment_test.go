@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pacemaker"
 	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/test/patroni"
 	"github.com/quorate/quorate/test/routing/routerlab"
 )
 
@@ -40,6 +41,7 @@ type deployment struct {
 	wan       *lab.WAN
 	witnesses *lab.WitnessCluster
 	clusters  []*cluster
+	patroni   *patroni.Cluster
 	router    *routerlab.Router
 	clocks    map[*lab.Host]*lab.Clock
 	programs  programs
@@ -102,7 +104,8 @@ func deployEverything(t *testing.T, p programs) *deployment {
 	d.qnetdConfig = qnetdConfig
 	d.restoreConfig = lab.ReadExample(t, "backup/witnessd.yaml")
 	d.startWitnesses(t)
-	postgres, corosync := d.addPatroni(t), d.addPacemaker(t, ca)
+	d.patroni = d.addPatroni(t)
+	corosync := d.addPacemaker(t, ca)
 	d.addMariaDB(t)
 	d.addRedis(t)
 	d.witnesses.Apply(t, d.formatClusters()+d.addRouter(t))
@@ -111,8 +114,8 @@ func deployEverything(t *testing.T, p programs) *deployment {
 	}
 	corosync.ConfigureFencing(t, d.witnesses.URLs(), d.witnesses.Admin)
 	corosync.Nodes[0].Run(t, createResource)
-	postgres.WaitHealthy(t)
-	postgres.Exec(t, "CREATE TABLE t (n bigint PRIMARY KEY);"+lab.ReadExample(t, "measuring/postgres.sql"))
+	d.patroni.WaitHealthy(t)
+	d.patroni.Exec(t, "CREATE TABLE t (n bigint PRIMARY KEY);"+lab.ReadExample(t, "measuring/postgres.sql"))
 	for _, c := range d.clusters {
 		members := lab.Map(c.servers, func(s *server) *pairs.Member { return s.Member })
 		c.client = pairs.NewClient(t, c.service, writeInterval, members)

@@ -121,7 +121,8 @@ func (r *run) recordViolation(t *testing.T, err error) {
 	}
 }
 
-// keepRunning waits, and meanwhile starts the services of each host that has booted.
+// keepRunning waits, and meanwhile starts the services of each host that has booted. It also restarts
+// a Patroni that has exited with an error, as its systemd unit does.
 func (r *run) keepRunning(t *testing.T, duration time.Duration) {
 	for end := time.Now().Add(duration); time.Now().Before(end); lab.Sleep(t, writeInterval) {
 		for _, s := range r.listServers() {
@@ -130,6 +131,7 @@ func (r *run) keepRunning(t *testing.T, duration time.Duration) {
 				r.startServices(t, s)
 			}
 		}
+		r.patroni.RestartFailed(t)
 	}
 }
 
