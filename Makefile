@@ -81,11 +81,8 @@ sim: ## run the simulator for STEPS steps (default 1e8). SCENARIO=name selects a
 sim-mutations: ## revert each safety fix in a temporary build, and check that the simulator detects the bug
 	$(GO) test -tags integration -count=1 -timeout 1h -v ./witness/sim/simulate -args -mutations
 
-# By default, Go minimizes each new input for up to a minute. Fuzz tests with large inputs then do little else.
 fuzz: ## run each fuzz test for FUZZTIME (default 10s)
-	@set -e; for t in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \
-	  for f in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' $$t/*_test.go | sed 's/func //' | sort -u); do \
-	    echo "== $$t $$f"; $(GO) test -tags vmclients $$t -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x; done; done
+	@GO='$(GO)' test/fuzz.sh $(FUZZTIME)
 
 nightly: ## run the long fuzz, random input, PDU, Raft, race and simulator tests
 	$(MAKE) fuzz FUZZTIME=10m
