@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // measureDistantWrite measures the writes of a client at the most distant of three sites.
@@ -33,6 +35,7 @@ func (f footprint) measureDistantWrite(t *testing.T) {
 	wan.SetLinkBetween(t, "central", "near", lab.Link{RoundTrip: 10 * time.Millisecond})
 	wan.SetLinkBetween(t, "central", "distant", lab.Link{RoundTrip: 60 * time.Millisecond})
 	wan.SetLinkBetween(t, "near", "distant", lab.Link{RoundTrip: 80 * time.Millisecond})
+	waitUntilDelaysAreMeasured(t, ours.Nodes[0])
 	lab.WaitFor(t, 5*time.Minute, "the Raft leadership to move to the central site", func() bool {
 		return ours.WaitLeader(t) == ours.Nodes[0]
 	})
@@ -55,6 +58,28 @@ func (f footprint) measureDistantWrite(t *testing.T) {
 		}
 	}
 	f.publish(t, "distant-write", "ms", means)
+}
+
+// waitUntilDelaysAreMeasured waits until the witness reports a WAN delay on all three links.
+//
+// The witnesses use the shortest round trip of the last 30 s, and they started before the delays
+// were added. Until those samples expire, the leader treats the distant follower as a near one, and
+// each write through it takes one more round trip.
+func waitUntilDelaysAreMeasured(t *testing.T, n *lab.Node) {
+	const shortestDelay = 0.010 // seconds
+	lab.Wait(t, 2*time.Minute, "the witnesses to measure the WAN delays", func(ctx context.Context) error {
+		var overview struct {
+			RoundTrips []api.RoundTrip `json:"round_trips"`
+		}
+		if err := n.Get(ctx, "/v1/overview", &overview); err != nil {
+			return err
+		}
+		isOutdated := func(link api.RoundTrip) bool { return link.RTT < shortestDelay }
+		if len(overview.RoundTrips) != 3 || slices.ContainsFunc(overview.RoundTrips, isOutdated) {
+			return fmt.Errorf("the round trips are %v", overview.RoundTrips)
+		}
+		return nil
+	})
 }
 
 // dialLocally returns an etcd client that runs on the host of the node.
