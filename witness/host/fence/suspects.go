@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -51,9 +52,7 @@ func (w *suspectWatcher) run(ctx context.Context) {
 			}
 			for name := range s.ChangedClusters(lastState) {
 				if c := s.Cluster(name); c != nil {
-					for _, m := range c.Spec.Members {
-						w.startIfSuspected(ctx, s, m.Host)
-					}
+					w.startForCluster(ctx, s, c)
 				}
 			}
 			lastState = s
@@ -65,10 +64,20 @@ func (w *suspectWatcher) run(ctx context.Context) {
 	})
 }
 
-// startIfSuspected starts reading the devices of a host in the background if its primary seems to
+// startForCluster starts the watches that a changed cluster needs. A host can run hundreds of
+// clusters that change all the time, so the other clusters are read only for a suspected host.
+func (w *suspectWatcher) startForCluster(ctx context.Context, s *witness.State, c *cluster.Cluster) {
+	for _, m := range c.Spec.Members {
+		if isSuspected(s, c, m.Name, m.Host) {
+			w.startWatch(ctx, s, m.Host)
+		}
+	}
+}
+
+// startWatch starts reading the devices of a host in the background if its primary seems to
 // be down and this witness would probably execute the power-off. The Off readings are stored for
 // that power-off.
-func (w *suspectWatcher) startIfSuspected(ctx context.Context, s *witness.State, name string) {
+func (w *suspectWatcher) startWatch(ctx context.Context, s *witness.State, name string) {
 	if w.watched[name] != nil || len(w.watched) >= maxWatchedHosts {
 		return
 	}
@@ -112,29 +121,34 @@ func (w *suspectWatcher) isLikelyExecutor(s *witness.State, name string) bool {
 }
 
 // needsWatch reports whether the host runs a primary that seems to be down and is not being fenced.
-// A primary seems down if it has lost its lease (PendingFence), its renewal is overdue, or at least
-// two witnesses cannot reach it. A former primary that may still run counts too, until a power-off
-// of it has ended without confirmation (Attempts).
 func needsWatch(s *witness.State, name string) bool {
 	if s.Host(name).Fenced {
 		return false
 	}
 	for c, member := range s.MembersOnHost(name) {
-		if !c.Kind().UsesFenceDevices(c.Spec) {
-			continue
-		}
-		if former := c.FormerPrimaryOn(name); former != nil && former.Attempts == 0 {
-			return s.PendingPowerOff(name) == nil
-		}
-		if c.Primary != member {
-			continue
-		}
-		unreachable := len(s.UnreachableFrom(s.Now, name, c.PrimarySince)) > 1
-		if c.PendingFence != nil || c.OverdueRenewal != nil || unreachable {
+		if isSuspected(s, c, member, name) {
 			return s.PendingPowerOff(name) == nil
 		}
 	}
 	return false
+}
+
+// isSuspected reports whether a member is a primary that seems to be down, so that its host may have
+// to be powered off. A primary seems down if it has lost its lease (PendingFence), its renewal is
+// overdue, or at least two witnesses cannot reach it. A former primary that may still run counts
+// too, until a power-off of it has ended without confirmation (Attempts).
+func isSuspected(s *witness.State, c *cluster.Cluster, member, hostName string) bool {
+	if !c.Kind().UsesFenceDevices(c.Spec) {
+		return false
+	}
+	if former := c.FormerPrimaryOn(hostName); former != nil && former.Attempts == 0 {
+		return true
+	}
+	if c.Primary != member {
+		return false
+	}
+	unreachable := len(s.UnreachableFrom(s.Now, hostName, c.PrimarySince)) > 1
+	return c.PendingFence != nil || c.OverdueRenewal != nil || unreachable
 }
 
 // isFencingUnchanged reports whether the host has the same fence devices and settings in both
