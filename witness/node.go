@@ -42,9 +42,9 @@ type Node interface {
 	// LastRenewal is like SinceRenewal, but counts only renewals by a client under this leader.
 	LastRenewal(lease int64) (time.Duration, bool)
 
-	// Renew renews a lease and returns its TTL in seconds, or 0 if the lease has ended. When it
-	// returns, State is as recent as after a Barrier.
-	Renew(ctx context.Context, lease int64) (ttl int64, err error)
+	// Renew renews at least one lease, and returns the TTLs in seconds. The TTL is 0 if a lease has
+	// ended. When it returns, State is as recent as after a Barrier.
+	Renew(ctx context.Context, leases ...int64) (ttls []int64, err error)
 
 	// Propose commits a command through the current leader. An error in the result is also returned
 	// as the error.

@@ -14,6 +14,10 @@ func (m *Meta) Metadata() *Meta { return m }
 // HeaderIdempotencyKey carries the idempotency key, which makes it safe to repeat a request.
 const HeaderIdempotencyKey = "Idempotency-Key"
 
+// HeaderOverloaded is "true" in the responses of a witness while it or another witness is short of CPU
+// time. A client should then wait longer before it sends a slow request to another witness.
+const HeaderOverloaded = "Quorate-Overloaded"
+
 // These headers give the author of a change, the reason, and the related ticket. They take
 // precedence over the fields and query parameters of the same meaning.
 const (

@@ -42,17 +42,20 @@ type checkpointResetBatch struct {
 	err    error
 }
 
-// resetCheckpoint cancels the checkpoint of a lease that is being renewed, and returns nil once the
-// reset is committed. The renewal must not be acknowledged earlier, or the next leader would count
-// down from the checkpoint and expire the lease early.
-func (n *Node) resetCheckpoint(ctx context.Context, lead *leadership, reset lessor.CheckpointReset) error {
+// resetCheckpoints cancels the checkpoints of leases that are being renewed, and returns nil once
+// the resets are committed. The renewals must not be acknowledged earlier, or the next leader would
+// count down from the checkpoints and expire the leases early.
+func (n *Node) resetCheckpoints(ctx context.Context, lead *leadership, resets []lessor.CheckpointReset) error {
+	if len(resets) == 0 {
+		return nil
+	}
 	resetter := &lead.resetter
 	resetter.mu.Lock()
 	if resetter.next == nil {
 		resetter.next = &checkpointResetBatch{done: make(chan struct{})}
 	}
 	batch := resetter.next
-	batch.resets = append(batch.resets, reset)
+	batch.resets = append(batch.resets, resets...)
 	if !resetter.running {
 		if !n.background.start(func() { n.commitCheckpointResets(lead) }) {
 			resetter.mu.Unlock()

@@ -37,6 +37,8 @@ type leadership struct {
 	// silenceGraceEnd is when the leader may make decisions again after a loss of contact with the
 	// majority. It is nil if there was no such loss. See silence.go.
 	silenceGraceEnd atomic.Pointer[time.Time]
+	// silenceCheckedAt is when isInSilenceGrace last checked for a silence, or nil.
+	silenceCheckedAt atomic.Pointer[time.Time]
 
 	// transfers counts the leadership transfers in progress, during which
 	// commitNotifier.awaitFollower must not wait. Raft rejects all writes during a transfer, and a

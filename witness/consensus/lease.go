@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -63,7 +64,7 @@ func (n *Node) watchLeaseDeadlines(lead *leadership, raftNode *raft.Raft) {
 			continue
 		}
 		ids, epochs := lead.lessor.StartExpiry(now, n.State())
-		checkpoints := lead.lessor.StartCheckpoints(now, n.State())
+		checkpoints := lead.lessor.StartCheckpoints(now, n.State(), n.HasRecentStall())
 		if len(ids)+len(checkpoints) == 0 {
 			<-busy
 			continue
@@ -157,46 +158,70 @@ func (n *Node) KeepAlive(ctx context.Context, id int64) (ttl int64, err error) {
 	return ttl, err
 }
 
-// renewLease renews a lease on the leader and returns its TTL in seconds, or 0 if it does not exist
-// or is dead.
-//
-// An acknowledged renewal must last for a full TTL, also under the next leader. renewLease
-// therefore requires a recent verification of the leadership, waits for any expiry or checkpoint of
-// the lease that is being committed, and resets a committed checkpoint before it returns.
+// renewLease is [Node.renewAll] for one lease, and returns only the TTL.
 func (n *Node) renewLease(ctx context.Context, lead *leadership, id int64) (int64, error) {
-	for {
-		start, err := n.verifyLeadership(ctx, lead)
+	response, err := n.renewAll(ctx, lead, []int64{id})
+	if err != nil {
+		return 0, err
+	}
+	return response.TTLs[0], nil
+}
+
+// renewLeases renews leases on the leader, and returns their TTLs in seconds, in the order of ids.
+// The TTL is 0 for a lease that does not exist or is dead.
+//
+// An acknowledged renewal must last for a full TTL, also under the next leader. renewLeases
+// therefore requires a recent verification of the leadership, waits for any expiry or checkpoint of
+// a lease that is being committed, and resets a committed checkpoint before it returns.
+//
+// The leases that have to wait do so together. With a goroutine for each of them, an overloaded
+// leader would take so long to run all goroutines that no verification would be recent enough.
+func (n *Node) renewLeases(ctx context.Context, lead *leadership, ids []int64) ([]int64, error) {
+	ttls := make([]int64, len(ids))
+	isRenewed := make([]bool, len(ids))
+	for slices.Contains(isRenewed, false) {
+		verifiedAt, err := n.verifyLeadership(ctx, lead)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		now := time.Now()
-		if now.Sub(start) > n.opts.ElectionTimeout {
-			// The process was paused after the verification. A new leader may have been elected
-			// since, and its deadlines have a margin of only one election timeout.
-			continue
-		}
-		renewal := lead.lessor.Renew(now, n.State(), id)
-		if renewal.CheckpointReset != nil {
-			// The next leader would count down from the checkpoint. After the reset is committed,
-			// the leadership is verified again, because the commit may have taken a while.
-			if err := n.resetCheckpoint(ctx, lead, *renewal.CheckpointReset); err != nil {
-				return 0, err
+		var resets []lessor.CheckpointReset
+		var pendingEntries []<-chan struct{}
+		for i, id := range ids {
+			if isRenewed[i] {
+				continue
 			}
-			continue
-		}
-		// Wait is set while an expiry or a checkpoint of this lease is being committed.
-		if renewal.Wait == nil {
-			if lead.ctx.Err() != nil {
-				return 0, errNotLeading
+			now := time.Now()
+			if now.Sub(verifiedAt) > n.opts.ElectionTimeout {
+				// The process was paused after the verification. A new leader may have been elected
+				// since, and its deadlines have a margin of only one election timeout.
+				break
 			}
-			return renewal.TTL, nil
+			switch renewal := lead.lessor.Renew(now, n.State(), id); {
+			case renewal.CheckpointReset != nil:
+				// The next leader would count down from the checkpoint. After the reset is committed,
+				// the leadership is verified again, because the commit may have taken a while.
+				resets = append(resets, *renewal.CheckpointReset)
+			case renewal.Wait != nil:
+				pendingEntries = append(pendingEntries, renewal.Wait)
+			default:
+				ttls[i], isRenewed[i] = renewal.TTL, true
+			}
 		}
-		select {
-		case <-renewal.Wait:
-		case <-ctx.Done():
-			return 0, errNotLeading
+		if err := n.resetCheckpoints(ctx, lead, resets); err != nil {
+			return nil, err
+		}
+		for _, finished := range pendingEntries {
+			select {
+			case <-finished:
+			case <-ctx.Done():
+				return nil, errNotLeading
+			}
 		}
 	}
+	if lead.ctx.Err() != nil {
+		return nil, errNotLeading
+	}
+	return ttls, nil
 }
 
 // LeaseInfo returns the remaining time of a lease and the time since its last renewal, according to
@@ -228,9 +253,13 @@ func (n *Node) TimeToLive(ctx context.Context, id int64) (remaining, granted int
 	return t.Remaining, t.Granted, err
 }
 
-// timeToLive implements [Node.TimeToLive] on the leader, after verifying the leadership.
+// timeToLive implements [Node.TimeToLive] on the leader, with a linearizable read.
 func (n *Node) timeToLive(ctx context.Context, lead *leadership, id int64) (timeToLiveResponse, error) {
-	if _, err := n.verifyLeadership(ctx, lead); err != nil {
+	index, err := n.readIndex(ctx, lead)
+	if err == nil {
+		err = n.waitApplied(ctx, index)
+	}
+	if err != nil {
 		return timeToLiveResponse{}, err
 	}
 	s := n.State()

@@ -1,9 +1,9 @@
 package consensus
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,32 +42,32 @@ type renewalResponse struct {
 	Index uint64  `json:"index"` // Index is the read index, which the caller must apply before it returns.
 }
 
-// Renew combines [Node.KeepAlive] and [Node.Barrier]. It renews a lease, waits until the local
-// state is current, and returns the TTL in seconds, or 0 if the lease is gone or dead. Concurrent
-// calls share one request to the leader.
-func (n *Node) Renew(ctx context.Context, id int64) (int64, error) {
+// Renew combines [Node.KeepAlive] and [Node.Barrier]. It renews between 1 and 2,000 leases, waits
+// until the local state is current, and returns their TTLs in seconds, in the order of ids. The TTL
+// is 0 if a lease is gone or dead. Concurrent calls share one request to the leader.
+func (n *Node) Renew(ctx context.Context, ids ...int64) ([]int64, error) {
 	n.renewer.mu.Lock()
 	batch := n.renewer.next
-	if batch == nil || len(batch.ids) == maxRenewals {
+	if batch == nil || len(batch.ids)+len(ids) > maxRenewals {
 		batch = &renewalBatch{done: make(chan struct{})}
 		n.renewer.next = batch
 		panics.AfterFunc(time.Until(n.renewer.last.Add(renewalBatchWindow)), func() { n.sendRenewals(batch) })
 	}
-	i := len(batch.ids)
-	batch.ids = append(batch.ids, id)
+	start, end := len(batch.ids), len(batch.ids)+len(ids)
+	batch.ids = append(batch.ids, ids...)
 	n.renewer.mu.Unlock()
 	select {
 	case <-batch.done:
 	case <-ctx.Done():
-		return 0, entry.ErrNoQuorum
+		return nil, entry.ErrNoQuorum
 	}
 	if batch.err != nil {
-		return 0, batch.err
+		return nil, batch.err
 	}
-	if i >= len(batch.response.TTLs) {
-		return 0, entry.ErrNoQuorum
+	if end > len(batch.response.TTLs) {
+		return nil, entry.ErrNoQuorum
 	}
-	return batch.response.TTLs[i], nil
+	return batch.response.TTLs[start:end:end], nil
 }
 
 // sendRenewals closes a batch to further IDs, has the leader renew its leases, and waits until the
@@ -94,41 +94,28 @@ func (n *Node) sendRenewals(batch *renewalBatch) {
 	}
 }
 
-// renewAll renews many leases on the leader, with one shared verification of the leadership, and
-// also returns the read index. A lease falls back to renewLease if its checkpoint must be reset, if
-// an entry about it is being committed, or if the verification has become older than an election
-// timeout. If any renewal fails, renewAll returns the first error.
+// renewAll renews many leases on the leader, and also returns the read index.
 func (n *Node) renewAll(ctx context.Context, lead *leadership, ids []int64) (out renewalResponse, err error) {
 	if out.Index, err = n.lastCommittedCommandIndex(n.runningRaft()); err != nil {
 		return out, err
 	}
-	start, err := n.verifyLeadership(ctx, lead)
-	if err != nil {
-		return out, err
-	}
-	out.TTLs = make([]int64, len(ids))
-	errs := make([]error, len(ids))
-	var slow panics.Group
-	for i, id := range ids {
-		if now := time.Now(); now.Sub(start) <= n.opts.ElectionTimeout {
-			if renewal := lead.lessor.Renew(now, n.State(), id); renewal.CheckpointReset == nil && renewal.Wait == nil {
-				out.TTLs[i] = renewal.TTL
-				continue
-			}
+	isBehind := n.State().Index < out.Index
+	// This verifies the leadership, which the read index requires too.
+	out.TTLs, err = n.renewLeases(ctx, lead, ids)
+	if isBehind && slices.Contains(out.TTLs, 0) {
+		// A lease may be missing only because this leader has not applied its grant yet. A follower may
+		// have applied it, and shown the lease to the client.
+		if err = n.waitApplied(ctx, out.Index); err == nil {
+			out.TTLs, err = n.renewLeases(ctx, lead, ids)
 		}
-		slow.Go(func() { out.TTLs[i], errs[i] = n.renewLease(ctx, lead, id) })
 	}
-	slow.Wait()
-	if lead.ctx.Err() != nil {
-		return out, errNotLeading
-	}
-	return out, cmp.Or(errs...)
+	return out, err
 }
 
 // handleRenew serves a batch of renewals that a follower has forwarded.
 func (n *Node) handleRenew(ctx context.Context, from string, req []byte) ([]byte, error) {
 	var ids []int64
-	if json.Unmarshal(req, &ids) != nil || len(ids) > maxRenewals {
+	if json.Unmarshal(req, &ids) != nil || len(ids) == 0 || len(ids) > maxRenewals {
 		return nil, &entry.Error{
 			Code: entry.CodeInvalid,
 			Msg:  "another witness forwarded a malformed list of lease IDs",

@@ -174,3 +174,46 @@ func watchLease(t *testing.T, l *testCluster, id, ttl int64) *leaseWatch {
 	w.stop = func() { stop(); <-done }
 	return w
 }
+
+// A follower can apply a grant before the leader does. A client that has seen the lease there must
+// not be told that it does not exist.
+func TestLeaseCallsWaitForSlowLeader(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *Node) (int64, error){
+		"KeepAlive": func(ctx context.Context, n *Node) (int64, error) { return n.KeepAlive(ctx, 1) },
+		"Renew": func(ctx context.Context, n *Node) (int64, error) {
+			ttls, err := n.Renew(ctx, 1)
+			if err != nil {
+				return 0, err
+			}
+			return ttls[0], nil
+		},
+		"TimeToLive": func(ctx context.Context, n *Node) (int64, error) {
+			_, granted, err := n.TimeToLive(ctx, 1)
+			return granted, err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+				lead, follower := l.awaitUpgraded(), l.follower()
+				synctest.Wait()
+				beforePublish, slowOnce := lead.fsm.beforePublish, sync.OnceFunc(func() { time.Sleep(time.Second) })
+				lead.fsm.beforePublish = func(s *witness.State) {
+					slowOnce()
+					beforePublish(s)
+				}
+				var grants sync.WaitGroup
+				defer grants.Wait()
+				for id := range int64(2) { // The second entry tells the follower that the first is committed.
+					grants.Go(func() { grantLease(t, lead.Node, 1+id, 20) })
+					time.Sleep(100 * time.Millisecond)
+				}
+				if !follower.hasLease(1) || lead.hasLease(1) {
+					t.Fatal("the follower has not applied the grant before the leader")
+				}
+				if ttl, err := call(t.Context(), follower.Node); ttl != 20 || err != nil {
+					t.Errorf("got the TTL %d and the error %v, want 20", ttl, err)
+				}
+			})
+		})
+	}
+}

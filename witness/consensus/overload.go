@@ -89,8 +89,15 @@ func (n *Node) leaderLeaseTimeout() time.Duration {
 
 // majorityTimeout returns how long a leader may have to wait for a majority that is working. It
 // allows for the stalls of all witnesses, including its own.
-func (n *Node) majorityTimeout() time.Duration {
-	return n.timeoutAfterStall(max(n.stalls.longest(), n.peers.longestStall(func(string) bool { return true })))
+func (n *Node) majorityTimeout() time.Duration { return n.timeoutAfterStall(n.longestRecentStall()) }
+
+// HasRecentStall reports whether this or another witness has had to wait for the CPU within the last
+// 30 seconds, for between a fifth of the heartbeat timeout and four times that timeout.
+func (n *Node) HasRecentStall() bool { return n.longestRecentStall() > 0 }
+
+// longestRecentStall returns the longest recent stall of any witness, or 0.
+func (n *Node) longestRecentStall() time.Duration {
+	return max(n.stalls.longest(), n.peers.longestStall(func(string) bool { return true }))
 }
 
 // isOverloaded reports whether a recent stall has lengthened the timeout of a leader.

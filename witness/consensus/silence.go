@@ -11,6 +11,9 @@ import "time"
 // as the silence was long.
 const silenceGraceFactor = 3
 
+// silenceCheckInterval limits the cost of [Node.isInSilenceGrace], which is called for every lease.
+const silenceCheckInterval = 5 * time.Millisecond
+
 // isMajoritySilent reports whether this leader has had no response from a majority of the voters
 // within [Node.majorityTimeout].
 func (n *Node) isMajoritySilent() bool {
@@ -48,7 +51,11 @@ func (n *Node) isInSilenceGrace() bool {
 	if lead == nil {
 		return false
 	}
-	n.recordSilence(lead)
+	if last := lead.silenceCheckedAt.Load(); last == nil || time.Since(*last) >= silenceCheckInterval {
+		began := time.Now()
+		n.recordSilence(lead)
+		lead.silenceCheckedAt.Store(&began)
+	}
 	end := lead.silenceGraceEnd.Load()
 	return end != nil && time.Now().Before(*end)
 }

@@ -29,6 +29,7 @@ import (
 func (p *components) newHTTPHandler(limiter *connlimit.Limiter) http.Handler {
 	opts := httpapi.Options{
 		Backend:                httpBackend{p.node},
+		IsOverloaded:           p.node.HasRecentStall,
 		Membership:             p.node.Node,
 		CheckReplayed:          p.node.CheckReplayed,
 		ServingContext:         p.node.ServingContext,

@@ -25,9 +25,9 @@ type countedRenewals struct {
 	count *int
 }
 
-func (b countedRenewals) Renew(ctx context.Context, id int64) (int64, error) {
+func (b countedRenewals) Renew(ctx context.Context, ids ...int64) ([]int64, error) {
 	*b.count++
-	return b.Backend.Renew(ctx, id)
+	return b.Backend.Renew(ctx, ids...)
 }
 
 // leasePair is a witness with the lease cluster "job", which has member a on host ha and member b

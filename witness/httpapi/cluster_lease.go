@@ -86,7 +86,7 @@ func (a *API) releaseLease(ctx context.Context, in *leaseInput[api.ReleaseReques
 
 // respondToMember processes a member's call, and wraps the result in a response body.
 func (a *API) respondToMember(ctx context.Context, m lease.MemberUpdate) (api.LeaseBody, error) {
-	answer, err := a.processMemberUpdate(ctx, m)
+	answer, err := a.processMemberUpdate(ctx, &m)
 	return api.LeaseBody{LeaseResponse: answer}, err
 }
 
@@ -97,63 +97,103 @@ func (a *API) respondToMember(ctx context.Context, m lease.MemberUpdate) (api.Le
 // renews the session before it writes anything, so that a slow disk cannot make the session expire.
 // Only a call that changes something is written to the Raft log, either at once or in a later
 // batch.
-func (a *API) processMemberUpdate(ctx context.Context, update lease.MemberUpdate) (api.LeaseResponse, error) {
-	if err := lease.ValidateReport(&update.Report); err != nil {
+func (a *API) processMemberUpdate(ctx context.Context, update *lease.MemberUpdate) (api.LeaseResponse, error) {
+	if err := a.admitMemberUpdate(ctx, update); err != nil {
 		return api.LeaseResponse{}, err
+	}
+	ttls, err := a.backend.Renew(ctx, update.Session)
+	if err != nil {
+		return api.LeaseResponse{}, err
+	}
+	return a.finishRenewal(ctx, a.assessRenewal(update, ttls[0]))
+}
+
+// admitMemberUpdate makes the checks that precede the renewal of the session. It waits for the other
+// witnesses only if [API.findOriginRefusal] finds a refusal.
+func (a *API) admitMemberUpdate(ctx context.Context, update *lease.MemberUpdate) error {
+	if err := lease.ValidateReport(&update.Report); err != nil {
+		return err
 	}
 	if err := a.checkOrigin(ctx, update); err != nil {
-		return api.LeaseResponse{}, err
+		return err
 	}
-	if err := a.checkUptime(&update); err != nil {
-		return api.LeaseResponse{}, err
+	if err := a.checkUptime(update); err != nil {
+		return err
 	}
-	a.reportSignOfLife(&update)
-	ttl, err := a.backend.Renew(ctx, update.Session)
+	a.reportSignOfLife(update)
+	return nil
+}
+
+// renewal is a member's call whose session has been renewed, with the work that remains to be done.
+type renewal struct {
+	update *lease.MemberUpdate
+	ttl    int64      // ttl is in seconds. It is 0 if the session does not exist.
+	now    entry.Time // now is the time of the assessment.
+	// urgency says whether the call must be written to the Raft log, which can be true of a refused call.
+	urgency lease.Urgency
+	refusal *entry.Error
+}
+
+// isNewSession reports whether the session did not exist at the renewal. This call, or a duplicate
+// of it at another witness, may start the session afterward.
+func (r renewal) isNewSession() bool { return r.ttl == 0 && !r.update.Release }
+
+// needsLeader reports whether [API.finishRenewal] may have to wait for the Raft leader.
+func (r renewal) needsLeader() bool { return r.urgency == lease.UrgencyImmediate || r.isNewSession() }
+
+// assessRenewal compares a call with the current state, after its session has been renewed for ttl
+// seconds. It changes nothing.
+func (a *API) assessRenewal(update *lease.MemberUpdate, ttl int64) renewal {
+	s := a.backend.State()
+	now := a.clusterTime(s)
+	r := renewal{update: update, ttl: ttl, now: now}
+	var c *cluster.Cluster
+	if c, r.refusal = update.FindCluster(&s.Registry); r.refusal == nil {
+		r.refusal = update.CheckOrigin(&s.Registry, c, now) // The state may have been stale before the renewal.
+	}
+	// The expired lease of a primary that has kept running in failsafe mode can be reinstated. Such
+	// a call, like a release, skips the check that its session is still valid.
+	if r.refusal == nil && !update.Release && !update.ReinstatesLease(&s.Registry, c, now) {
+		r.refusal = update.CheckSession(c)
+		if r.refusal != nil && update.ContradictsOff(&s.Registry, c, now) {
+			// The call shows that a host which is considered off is running, so the Raft log must
+			// record it. Apply refuses it too. If the entry is lost, the next call repeats it.
+			r.urgency = lease.UrgencyImmediate
+		}
+	}
+	if r.refusal == nil {
+		r.urgency = update.Urgency(&s.Registry, c, now)
+	}
+	return r
+}
+
+// finishRenewal writes the call to the Raft log if necessary, and returns the response or the refusal.
+func (a *API) finishRenewal(ctx context.Context, r renewal) (_ api.LeaseResponse, err error) {
+	update, ttls := r.update, []int64{r.ttl}
+	switch r.urgency {
+	case lease.UrgencyBatched:
+		a.positions.add(a.backend, *update)
+	case lease.UrgencyImmediate:
+		_, err = a.propose(ctx, *update)
+	}
+	if r.refusal != nil {
+		return api.LeaseResponse{}, r.refusal
+	}
+	if err == nil && r.isNewSession() {
+		ttls, err = a.backend.Renew(ctx, update.Session)
+	}
 	if err != nil {
 		return api.LeaseResponse{}, err
 	}
 	s := a.backend.State()
-	now := a.clusterTime(s)
 	c, refusal := update.FindCluster(&s.Registry)
-	if refusal == nil {
-		refusal = update.CheckOrigin(&s.Registry, c, now) // The state may have been stale before the renewal.
-	}
-	// The expired lease of a primary that has kept running in failsafe mode can be reinstated. Such
-	// a call, like a release, skips the check that its session is still valid.
-	if refusal == nil && !update.Release && !update.ReinstatesLease(&s.Registry, c, now) {
-		refusal = update.CheckSession(c)
-		if refusal != nil && update.ContradictsOff(&s.Registry, c, now) {
-			// The call shows that a host which is considered off is running, so the Raft log must
-			// record it. Apply refuses it too. If the entry is lost, the next call repeats it.
-			_, _ = a.propose(ctx, update)
-		}
-	}
 	if refusal != nil {
 		return api.LeaseResponse{}, refusal
 	}
-	switch update.Urgency(&s.Registry, c, now) {
-	case lease.UrgencyBatched:
-		a.positions.add(a.backend, update)
-	case lease.UrgencyImmediate:
-		_, err = a.propose(ctx, update)
+	if r.isNewSession() {
+		a.reportSignOfLife(update)
 	}
-	// A TTL of 0 means that the session did not exist at the first renewal. This call, or a
-	// duplicate of it at another witness, may have started the session since then.
-	isNewSession := ttl == 0 && !update.Release
-	if err == nil && isNewSession {
-		ttl, err = a.backend.Renew(ctx, update.Session)
-	}
-	if err != nil {
-		return api.LeaseResponse{}, err
-	}
-	s = a.backend.State()
-	if c, refusal = update.FindCluster(&s.Registry); refusal != nil {
-		return api.LeaseResponse{}, refusal
-	}
-	if isNewSession {
-		a.reportSignOfLife(&update)
-	}
-	out := update.Response(&s.Registry, c, max(now, s.Now), ttl)
+	out := update.Response(&s.Registry, c, max(r.now, s.Now), ttls[0])
 	if out.TTL == 0 && !update.Release {
 		return api.LeaseResponse{}, update.SessionEndedError()
 	}
@@ -207,32 +247,35 @@ func (a *API) clusterTime(s *witness.State) entry.Time {
 // checkOrigin refuses a call from the wrong machine before the call can renew the session. A call
 // that passes on the local state costs no round trip. A refusal is first confirmed on a
 // linearizable state, and is proposed if the Raft log needs to record it.
-func (a *API) checkOrigin(ctx context.Context, m lease.MemberUpdate) error {
-	check := func(s *witness.State) (refusal *entry.Error, needsEntry bool) {
-		c, notFound := m.FindCluster(&s.Registry)
-		if notFound != nil {
-			return nil, false
-		}
-		now := a.clusterTime(s)
-		refusal = m.CheckOrigin(&s.Registry, c, now)
-		return refusal, refusal != nil && m.RefusalNeedsLogEntry(c, refusal, now)
-	}
-	if refusal, _ := check(a.backend.State()); refusal == nil {
+func (a *API) checkOrigin(ctx context.Context, m *lease.MemberUpdate) error {
+	if refusal, _ := a.findOriginRefusal(a.backend.State(), m); refusal == nil {
 		return nil
 	}
 	s, err := a.readState(ctx, true)
 	if err != nil {
 		return err
 	}
-	refusal, needsEntry := check(s)
+	refusal, needsEntry := a.findOriginRefusal(s, m)
 	if refusal == nil {
 		return nil
 	}
 	if needsEntry {
-		_, err := a.propose(ctx, m)
+		_, err := a.propose(ctx, *m)
 		return err
 	}
 	return refusal
+}
+
+// findOriginRefusal returns a refusal if the call comes from the wrong machine according to s, and
+// whether the Raft log must record that.
+func (a *API) findOriginRefusal(s *witness.State, m *lease.MemberUpdate) (refusal *entry.Error, needsEntry bool) {
+	c, notFound := m.FindCluster(&s.Registry)
+	if notFound != nil {
+		return nil, false
+	}
+	now := a.clusterTime(s)
+	refusal = m.CheckOrigin(&s.Registry, c, now)
+	return refusal, refusal != nil && m.RefusalNeedsLogEntry(c, refusal, now)
 }
 
 // positionBatcher combines member updates for which no client waits, such as new replication

@@ -7,34 +7,63 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// renewLeaseBatch processes many lease calls concurrently, and checks the permission for each one.
-// A refused call gets an error in its own result. An error that concerns this witness, such as a
-// lost quorum, fails the whole request, so that the client tries the next witness.
+// renewLeaseBatch processes many lease calls, and checks the permission for each one. A refused call
+// gets an error in its own result. An error that concerns this witness, such as a lost quorum, fails
+// the whole request, so that the client tries the next witness.
+//
+// The steps are those of [API.processMemberUpdate], but all sessions are renewed at once. Only a call
+// that has to wait for the Raft leader by itself gets a goroutine. With one goroutine for every call,
+// the Raft goroutines of a busy witness would wait behind thousands of others.
 func (a *API) renewLeaseBatch(ctx context.Context, in *body[api.BatchRequest]) (api.BatchResponse, error) {
 	calls, s := in.Body.Calls, a.backend.State()
-	out, errs := api.BatchResponse{Results: make([]api.BatchResult, len(calls))}, make([]error, len(calls))
-	var all panics.Group
+	responses, errs := make([]api.LeaseResponse, len(calls)), make([]error, len(calls))
+	updates := make([]lease.MemberUpdate, len(calls))
+	var waiting panics.Group
+	var admitted []int // admitted holds indexes of calls, and sessions holds the sessions of these calls.
+	var sessions []int64
 	for i := range calls {
 		target := access.Target{Cluster: calls[i].Lease, Member: calls[i].Member}
 		if errs[i] = a.checkPermission(ctx, s, access.PermissionKeys, target); errs[i] != nil {
 			continue
 		}
-		all.Go(func() {
-			m := a.newMemberUpdate(ctx, calls[i].Lease, &calls[i].LeaseRequest)
-			m.Acquire = calls[i].Acquire
-			if answer, err := a.processMemberUpdate(ctx, m); err != nil {
-				errs[i] = err
-			} else {
-				out.Results[i].Response = &answer
-			}
-		})
+		update := &updates[i]
+		*update = a.newMemberUpdate(ctx, calls[i].Lease, &calls[i].LeaseRequest)
+		update.Acquire = calls[i].Acquire
+		if refusal, _ := a.findOriginRefusal(s, update); refusal != nil {
+			waiting.Go(func() { responses[i], errs[i] = a.processMemberUpdate(ctx, update) })
+		} else if errs[i] = a.admitMemberUpdate(ctx, update); errs[i] == nil {
+			admitted, sessions = append(admitted, i), append(sessions, update.Session)
+		}
 	}
-	all.Wait()
+	var ttls []int64
+	var err error
+	if len(sessions) > 0 {
+		ttls, err = a.backend.Renew(ctx, sessions...)
+	}
+	for n, i := range admitted {
+		if errs[i] = err; err != nil {
+			continue
+		}
+		if r := a.assessRenewal(&updates[i], ttls[n]); r.needsLeader() {
+			waiting.Go(func() { responses[i], errs[i] = a.finishRenewal(ctx, r) })
+		} else {
+			responses[i], errs[i] = a.finishRenewal(ctx, r)
+		}
+	}
+	waiting.Wait()
+	return newBatchResponse(responses, errs)
+}
+
+// newBatchResponse combines the outcomes of the calls, or returns the first error that is not a refusal.
+func newBatchResponse(responses []api.LeaseResponse, errs []error) (api.BatchResponse, error) {
+	out := api.BatchResponse{Results: make([]api.BatchResult, len(errs))}
 	for i, err := range errs {
 		if err == nil {
+			out.Results[i].Response = &responses[i]
 			continue
 		}
 		e, ok := errors.AsType[*entry.Error](err)

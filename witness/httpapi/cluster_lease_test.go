@@ -2,11 +2,13 @@ package httpapi_test
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
@@ -41,9 +43,9 @@ type duplicatingBackend struct {
 	call lease.MemberUpdate
 }
 
-func (b duplicatingBackend) Renew(ctx context.Context, id int64) (int64, error) {
+func (b duplicatingBackend) Renew(ctx context.Context, ids ...int64) ([]int64, error) {
 	defer b.Apply(b.call)
-	return b.Backend.Renew(ctx, id)
+	return b.Backend.Renew(ctx, ids...)
 }
 
 // An acquire call that is sent to two witnesses succeeds, even if the other witness starts the
@@ -89,6 +91,35 @@ func TestEachCallOfABatchIsAuthorized(t *testing.T) {
 	if !isFirstForbidden || s.Cluster("theirs").Primary != "" || s.Cluster("mine").Primary != "a" {
 		t.Errorf("%s", body)
 	}
+}
+
+// The calls of a batch share one renewal, and each call still gets its own result.
+func TestBatchRenewsSessionsTogether(t *testing.T) {
+	d, authenticator := newSecuredDemo(t)
+	configureLeases(t, d.mem, "first", "idle", "last")
+	renewals := 0
+	d.rebuildAPI(httpapi.Options{Authenticator: authenticator, Backend: countedRenewals{d.mem, &renewals}})
+	for _, name := range []string{"first", "last"} {
+		d.doRequest("POST", "/v1/leases/"+name+"/acquire", "{"+readyCall+"}", "Who", "admin")
+	}
+	renewals = 0
+	var calls []string
+	for _, name := range []string{"unknown", "first", "idle", "last"} {
+		calls = append(calls, `{"lease":"`+name+`",`+readyCall+"}")
+	}
+	_, body := d.doRequest("POST", "/v1/leases/renew", `{"calls":[`+strings.Join(calls, ",")+"]}", "Who", "admin")
+	var response api.BatchResponse
+	must.NoError(t, json.Unmarshal([]byte(body), &response))
+	var outcomes []string
+	for _, result := range response.Results {
+		if result.Error != nil {
+			outcomes = append(outcomes, string(result.Error.Code))
+		} else if result.Response.HoldsLease {
+			outcomes = append(outcomes, result.Response.Lease)
+		}
+	}
+	must.Equal(t, strings.Join(outcomes, " "), "not-found first refused last")
+	must.Equal(t, renewals, 1, "as the number of requests to the Raft leader")
 }
 
 // exhaustedAuthenticator rejects every request for exceeding its rate limit.

@@ -9,6 +9,7 @@ document:
       The HTTP API of Quorate, a quorum witness and fencing service. Use it to read the status of clusters, to request switchovers and fencing, and to manage the configuration. Every witness serves this API.
 
       - Every response, including an error, has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id. A response also has the header Traceparent if the request had one.
+      - A response has the header "Quorate-Overloaded: true" if any witness has been short of CPU time within the last 30 seconds. A client should then wait longer before it repeats a slow request.
       - An operation that accepts If-None-Match returns an ETag.
       - Errors use the format of RFC 9457 (problem details).
       - Under /v1, a request with an unknown or duplicate query parameter or body field is refused.

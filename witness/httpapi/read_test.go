@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
@@ -73,6 +74,15 @@ func TestHeadersReportStateAge(t *testing.T) {
 			res.Header.Get("Quorate-Index") == "" {
 			t.Errorf("GET %s: headers %v", path, res.Header)
 		}
+	}
+}
+
+func TestHeaderReportsOverload(t *testing.T) {
+	d := newDemo(t)
+	for isOverloaded, want := range map[bool]string{false: "", true: "true"} {
+		d.rebuildAPI(httpapi.Options{IsOverloaded: func() bool { return isOverloaded }})
+		res, _ := d.doRequest("GET", "/v1/status", "")
+		must.Equal(t, res.Header.Get("Quorate-Overloaded"), want)
 	}
 }
 

@@ -41,9 +41,9 @@ type Backend interface {
 	Propose(ctx context.Context, cmd entry.Command) (witness.Result, error)
 	// Barrier waits until State includes every committed entry, or returns a no-quorum error.
 	Barrier(ctx context.Context) error
-	// Renew renews a lease and waits until State is current. It returns the TTL in seconds, or 0 if
-	// the lease has ended or does not exist.
-	Renew(ctx context.Context, lease int64) (ttl int64, err error)
+	// Renew renews at least one lease and waits until State is current. It returns the TTLs in
+	// seconds. The TTL is 0 if a lease has ended or does not exist.
+	Renew(ctx context.Context, leases ...int64) (ttls []int64, err error)
 	// SinceRenewal returns the time since the last renewal of a lease. It returns false if this
 	// witness is not the Raft leader, or has no such lease.
 	SinceRenewal(lease int64) (time.Duration, bool)
@@ -59,6 +59,8 @@ type Backend interface {
 // that need it return an error, unless its comment says otherwise.
 type Options struct {
 	Backend Backend
+	// IsOverloaded reports whether any witness has recently been short of CPU time. It may be nil.
+	IsOverloaded func() bool
 	// ZoneFile returns a configured zone as it is served, in RFC 1035 format.
 	ZoneFile func(zone string) (string, error)
 	// NewZoneKey generates an encrypted DNSSEC key for a zone, and returns the command that adds
@@ -259,6 +261,9 @@ func New(opts Options) *API {
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.ensureRoutes()
 	setMetaHeaders(w.Header(), a.metaOf(a.backend.State()))
+	if a.opts.IsOverloaded != nil && a.opts.IsOverloaded() {
+		w.Header().Set(api.HeaderOverloaded, "true")
+	}
 	w.Header().Set("Cache-Control", "no-store")
 	dw := &deadlineWriter{ResponseWriter: w, ctl: http.NewResponseController(w)}
 	r, c := withCaller(w, rewriteFollowRequest(r))

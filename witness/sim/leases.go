@@ -53,7 +53,7 @@ func (n *witnessNode) checkLeases() {
 	if ids, epochs := deadlines.StartExpiry(now, n.state); len(ids) > 0 {
 		n.expireLeases(cluster.LeaseExpire{IDs: ids, Epochs: epochs, Term: n.term})
 	}
-	if remaining := deadlines.StartCheckpoints(now, n.state); len(remaining) > 0 {
+	if remaining := deadlines.StartCheckpoints(now, n.state, false); len(remaining) > 0 {
 		w.report.LeaseCheckpoints++
 		n.propose(cluster.LeaseCheckpoint{Remaining: remaining, Term: n.term}, func(witness.Result) {
 			deadlines.FinishCheckpoints(remaining)

@@ -92,12 +92,12 @@ func (b *Backend) Barrier(context.Context) error {
 	return nil
 }
 
-// Renew renews a lease and returns its TTL in seconds. It fails if NodeInfo reports no quorum.
-func (b *Backend) Renew(ctx context.Context, lease int64) (int64, error) {
+// Renew renews leases and returns their TTLs in seconds. It fails if NodeInfo reports no quorum.
+func (b *Backend) Renew(ctx context.Context, leases ...int64) ([]int64, error) {
 	if err := b.Barrier(ctx); err != nil {
-		return 0, err
+		return nil, err
 	}
-	return b.log.Renew(ctx, lease)
+	return b.log.Renew(ctx, leases...)
 }
 
 // Propose commits a command. It fails if ctx is done, or if NodeInfo reports no quorum.

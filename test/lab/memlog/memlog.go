@@ -284,20 +284,23 @@ func (n *Node) Barrier(context.Context) error {
 	return nil
 }
 
-// Renew records the renewal of a lease and returns its TTL in seconds, or 0 if the lease has
+// Renew records the renewal of leases and returns their TTLs in seconds. The TTL is 0 if a lease has
 // expired or does not exist. Leases never expire automatically. See SinceRenewal, ExpireLease and
 // ExpireDue.
-func (n *Node) Renew(ctx context.Context, lease int64) (ttl int64, err error) {
-	if err = n.Barrier(ctx); err != nil {
-		return 0, err
+func (n *Node) Renew(ctx context.Context, leases ...int64) ([]int64, error) {
+	if err := n.Barrier(ctx); err != nil {
+		return nil, err
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if l, ok := n.state.KV.Lease(lease); ok && !l.Dead {
-		ttl = l.TTL
-		n.renewedAt[lease] = time.Now()
+	ttls := make([]int64, len(leases))
+	for i, id := range leases {
+		if l, ok := n.state.KV.Lease(id); ok && !l.Dead {
+			ttls[i] = l.TTL
+			n.renewedAt[id] = time.Now()
+		}
 	}
-	return ttl, nil
+	return ttls, nil
 }
 
 // ExpireDue expires every lease whose last call of Renew is at least its TTL ago. It ignores leases

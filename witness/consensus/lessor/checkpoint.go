@@ -34,7 +34,11 @@ func maxClockDrift(ttl int64) time.Duration { return ttlDuration(ttl) / 500 }
 // StartCheckpoints returns the checkpoints to write for the leases that have not been renewed for
 // long enough. Renewals of those leases wait until the caller, after proposing the checkpoints,
 // calls [Lessor.FinishCheckpoints].
-func (l *Lessor) StartCheckpoints(now time.Time, s *witness.State) []cluster.RemainingTTL {
+//
+// While the witnesses are overloaded, most renewals are late, and their checkpoints would add to the
+// load. With isOverloaded, a lease therefore gets no checkpoint if it has been renewed under this
+// leader. If its client has failed, the next leader writes the checkpoints.
+func (l *Lessor) StartCheckpoints(now time.Time, s *witness.State, isOverloaded bool) []cluster.RemainingTTL {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var checkpoints []cluster.RemainingTTL
@@ -54,6 +58,9 @@ func (l *Lessor) StartCheckpoints(now time.Time, s *witness.State) []cluster.Rem
 		// over. It is left out, because the next leader adds its own.
 		remaining := t.deadline.Add(-t.margin).Sub(now)
 		t.checkpointAt = now.Add(eighthsOfTTL(nextCheckpointEighths, lease.TTL))
+		if isOverloaded && !t.clientRenewedAt.IsZero() {
+			continue
+		}
 		// Round up, so that a checkpoint never shortens the lease.
 		remainingMS := max((remaining + time.Millisecond - 1).Milliseconds(), 1)
 		if remainingMS >= lease.TTL*1000 {

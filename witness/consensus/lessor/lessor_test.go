@@ -119,6 +119,25 @@ func TestSecondsDoNotOverflow(t *testing.T) {
 	}
 }
 
+// Under overload, only a lease that has never been renewed under this leader gets checkpoints. They
+// prevent frequent elections from keeping it alive.
+func TestCheckpointsUnderOverload(t *testing.T) {
+	const renewed, abandoned = 1, 2
+	t0 := time.Now()
+	s := stateWithLeases(t, renewed, abandoned)
+	l := New(time.Second)
+	l.Promote(t0, s)
+	l.Renew(t0, s, renewed)
+	checkpoints := l.StartCheckpoints(t0.Add(4*time.Second), s, true)
+	if len(checkpoints) != 1 || checkpoints[0].ID != abandoned {
+		t.Fatalf("got the checkpoints %v during the overload, want one of lease %d", checkpoints, abandoned)
+	}
+	l.FinishCheckpoints(checkpoints)
+	if checkpoints = l.StartCheckpoints(t0.Add(6*time.Second), s, false); len(checkpoints) != 2 {
+		t.Errorf("got the checkpoints %v after the overload, want one of each lease", checkpoints)
+	}
+}
+
 // TestLessorCheckpoints checks when checkpoints are written, how the next leader uses them, and
 // that a renewal resets them before it is acknowledged.
 func TestLessorCheckpoints(t *testing.T) {
@@ -128,17 +147,17 @@ func TestLessorCheckpoints(t *testing.T) {
 	l := New(time.Second)
 	l.Promote(t0, s)
 	l.Renew(at(3), s, 2)
-	if got := l.StartCheckpoints(at(3.7), s); len(got) != 0 {
+	if got := l.StartCheckpoints(at(3.7), s, false); len(got) != 0 {
 		t.Fatalf("marks %v before 3/8 of the TTL", got)
 	}
-	checkpoints := l.StartCheckpoints(at(4), s)
+	checkpoints := l.StartCheckpoints(at(4), s, false)
 	if len(checkpoints) != 1 || checkpoints[0].ID != 1 || checkpoints[0].RemainingMS != 6000 {
 		t.Fatalf("marks %v; want lease 1 with 6 s, without the margin", checkpoints)
 	}
 	if got := l.Renew(at(4), s, 1); got.Wait == nil {
 		t.Fatalf("renewed while the mark is being written: %+v", got)
 	}
-	if got := l.StartCheckpoints(at(5.9), s); len(got) != 0 {
+	if got := l.StartCheckpoints(at(5.9), s, false); len(got) != 0 {
 		t.Fatalf("two marks of one lease under way: %v", got)
 	}
 	s, res, _ := s.Apply(entry.Entry{
@@ -170,7 +189,7 @@ func TestLessorCheckpoints(t *testing.T) {
 	if got.CheckpointReset == nil || got.TTL != 0 {
 		t.Fatalf("renewal of a marked lease: %+v", got)
 	}
-	later := l.StartCheckpoints(at(9.8), s)
+	later := l.StartCheckpoints(at(9.8), s, false)
 	l.FinishCheckpoints(later)
 	l.FinishCheckpointResets([]CheckpointReset{*got.CheckpointReset})
 	if got = l.Renew(at(9.9), s, 1); got.CheckpointReset == nil {
