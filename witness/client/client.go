@@ -63,6 +63,9 @@ type Client struct {
 	token         string
 	hedgeDelay    time.Duration // See Options.HedgeDelay.
 	retryInterval time.Duration // See Options.RetryInterval.
+
+	// slowestResponse is nil unless the last response has reported an overload.
+	slowestResponse atomic.Pointer[slowResponse]
 }
 
 // New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It

@@ -25,17 +25,6 @@ func (c *Client) DoHedged(ctx context.Context, method, path string, body []byte,
 	return c.hedgeAtInterval(ctx, Request{Method: method, Path: path, Body: body}, wait, c.hedgeDelay)
 }
 
-// DoHedgedWithBackoff is like [Client.DoHedged], for a request that takes a witness up to the
-// duration work to process. Overloaded witnesses would never catch up if their clients added to the
-// load. The time allowed for the work therefore doubles with each pending request. The slower
-// requests are not canceled, because that would close their connections.
-func (c *Client) DoHedgedWithBackoff(method, path string, body []byte, work time.Duration) ([]byte, error) {
-	return c.hedgeWithDelays(context.Background(), Request{Method: method, Path: path, Body: body}, 0,
-		func(pending int) time.Duration {
-			return c.hedgeDelay + min(work<<(pending-1), attemptTimeout)
-		})
-}
-
 // DoSequential is like [Client.DoHedged], but calls the next witness only after the previous one
 // has failed.
 func (c *Client) DoSequential(ctx context.Context, method, path string, body []byte) ([]byte, error) {
@@ -47,10 +36,11 @@ func (c *Client) DoSequential(ctx context.Context, method, path string, body []b
 func (c *Client) hedgeAtInterval(ctx context.Context, r Request, wait, hedgeDelay time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return c.hedgeWithDelays(ctx, r, wait, func(int) time.Duration { return hedgeDelay })
+	call := func(witness string) ([]byte, error) { return c.callWitness(ctx, witness, r, wait) }
+	return c.hedgeWithDelays(call, func(int) time.Duration { return hedgeDelay })
 }
 
-// hedgeWithDelays sends req to the witnesses in turn, without waiting for the earlier calls to
+// hedgeWithDelays calls the witnesses in turn, without waiting for the earlier calls to
 // finish, so that an unresponsive witness does not delay the result. It returns the first
 // successful response or final error, and moves the witness that sent it to the front of the list.
 // If all calls fail, it returns their joined errors.
@@ -58,7 +48,7 @@ func (c *Client) hedgeAtInterval(ctx context.Context, r Request, wait, hedgeDela
 // hedgeAfter returns the delay before the next call, given the number of pending calls. If it
 // returns 0, only a failure causes another call.
 func (c *Client) hedgeWithDelays(
-	ctx context.Context, req Request, wait time.Duration, hedgeAfter func(pending int) time.Duration,
+	call func(witness string) ([]byte, error), hedgeAfter func(pending int) time.Duration,
 ) ([]byte, error) {
 	type response struct {
 		urlIndex int
@@ -76,7 +66,7 @@ func (c *Client) hedgeWithDelays(
 		started++
 		pending++
 		go func() {
-			body, err := c.callWitness(ctx, urls[i], req, wait)
+			body, err := call(urls[i])
 			select {
 			case responses <- response{i, body, err}:
 			case <-done:

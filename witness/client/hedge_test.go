@@ -1,14 +1,10 @@
 package client_test
 
 import (
-	"context"
-	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/quorate/quorate/test/must"
@@ -33,23 +29,4 @@ func TestUnresponsiveWitnessDoesNotBlockHedgedRequest(t *testing.T) {
 		RetryInterval: 50 * time.Millisecond,
 	}))(t)
 	must.Get(w.DoHedged(t.Context(), http.MethodGet, "/", nil, 0))(t)
-}
-
-// Overloaded witnesses respond late. Each repetition of a request makes that worse.
-func TestHeavyRequestsBackOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var requests atomic.Int32
-		dial := func(context.Context, string, string) (net.Conn, error) {
-			requests.Add(1)
-			client, server := net.Pipe()
-			go func() { _, _ = io.Copy(io.Discard, server) }()
-			time.AfterFunc(5*time.Second, func() { _, _ = io.WriteString(server, "HTTP/1.1 204 No Content\r\n\r\n") })
-			return client, nil
-		}
-		opts := client.Options{HedgeDelay: 200 * time.Millisecond, RetryInterval: 400 * time.Millisecond, Dial: dial}
-		w := must.Get(client.New([]string{"http://w1", "http://w2", "http://w3"}, client.Identity{}, opts))(t)
-		must.Get(w.DoHedgedWithBackoff(http.MethodGet, "/", nil, time.Second))(t)
-		must.Equal(t, requests.Load(), 3, "as the number of requests")
-		time.Sleep(time.Minute) // The slower requests must end before the test does.
-	})
 }

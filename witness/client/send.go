@@ -82,11 +82,15 @@ func decodeError(status int, body []byte) error {
 func (c *Client) callWitness(ctx context.Context, witness string, r Request, wait time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout+wait)
 	defer cancel()
+	sent := time.Now()
 	res, err := c.Send(ctx, witness, r)
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
+	if isLongPoll := wait > 0; !isLongPoll {
+		c.recordResponseTime(time.Since(sent), res.Header.Get(api.HeaderOverloaded) == "true")
+	}
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponseBytes))
 	if err != nil {
 		return nil, err

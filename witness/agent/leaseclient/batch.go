@@ -4,12 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // A program with many leases, such as one for each shard, combines their calls into one batch
@@ -38,8 +37,11 @@ type batcher struct {
 // batch is one request that carries several calls. results and err may be read after done is
 // closed.
 type batch struct {
-	calls   []json.RawMessage
-	bytes   int
+	calls []json.RawMessage
+	bytes int
+	// shortestTimeout and longestTimeout are the extremes among the timeouts of the calls.
+	shortestTimeout, longestTimeout time.Duration
+
 	done    chan struct{}
 	results []api.BatchResult
 	err     error
@@ -66,7 +68,7 @@ func (b *batcher) recordLease(name string) (time.Time, bool) {
 // interval, counted from since. Leases with the same TTL therefore make their next calls at the
 // same time, and share a batch.
 func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.BatchCall) (api.LeaseResponse, error) {
-	sent := time.Now()
+	sent, timeout := time.Now(), callTimeout(ctx)
 	raw, err := json.Marshal(call)
 	if err != nil {
 		return api.LeaseResponse{}, err
@@ -74,13 +76,15 @@ func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.Batc
 	c.batcher.mu.Lock()
 	current := c.batcher.pending
 	if current == nil || len(current.calls) == api.MaxBatch || current.bytes+len(raw) > maxBatchBytes {
-		current = &batch{done: make(chan struct{})}
+		current = &batch{shortestTimeout: timeout, done: make(chan struct{})}
 		c.batcher.pending = current
 		time.AfterFunc(gatherTime, func() { c.sendBatch(current) })
 	}
 	index := len(current.calls)
 	current.calls = append(current.calls, raw)
 	current.bytes += len(raw)
+	current.shortestTimeout = min(current.shortestTimeout, timeout)
+	current.longestTimeout = max(current.longestTimeout, timeout)
 	c.batcher.mu.Unlock()
 	select {
 	case <-current.done:
@@ -119,10 +123,12 @@ func (c *Client) sendBatch(b *batch) {
 	c.batcher.mu.Unlock()
 	var out api.BatchResponse
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
-	hedgeAllowance := time.Duration(len(b.calls)) * hedgeDelayPerCall
-	raw, b.err = c.witnesses.DoHedgedWithBackoff(http.MethodPost, "/v1/leases/renew", raw, hedgeAllowance)
-	if b.err == nil {
-		b.err = json.Unmarshal(escape.JSONStrings(raw), &out)
-	}
+	// Once all callers have given up, their new calls replace this batch.
+	ctx, cancel := context.WithTimeout(context.Background(), b.longestTimeout)
+	defer cancel()
+	b.err = c.post(ctx, "/v1/leases/renew", raw, client.Backoff{
+		Work:             time.Duration(len(b.calls)) * hedgeDelayPerCall,
+		MaxOverloadDelay: maxOverloadDelay(b.shortestTimeout),
+	}, &out)
 	b.results = out.Results
 }

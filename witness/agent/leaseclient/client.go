@@ -21,6 +21,9 @@ import (
 // small fraction of the shortest lease.
 const hedgeDelay = 200 * time.Millisecond
 
+// maxCallTimeout is the timeout that is assumed for a call with a later deadline, or with none.
+const maxCallTimeout = 15 * time.Second
+
 // Config holds the addresses of the witnesses and the credentials of the client.
 type Config struct {
 	Witnesses       []string `yaml:"witnesses"` // Witnesses lists the URLs of the witnesses.
@@ -74,7 +77,8 @@ func (c *Client) Call(
 	}
 	raw, err := json.Marshal(body)
 	if err == nil {
-		err = c.doJSON(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &response)
+		backoff := client.Backoff{MaxOverloadDelay: maxOverloadDelay(callTimeout(ctx))}
+		err = c.post(ctx, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, backoff, &response)
 	}
 	if err == nil && response.Lease != name {
 		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the lease of cluster %s. "+
@@ -91,7 +95,7 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 	var body api.EpochTokenBody
 	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
 	path := "/v1/clusters/" + url.PathEscape(name) + "/token?" + query.Encode()
-	if err := c.doJSON(ctx, http.MethodGet, path, nil, &body); err != nil {
+	if err := c.get(ctx, path, &body); err != nil {
 		return "", err
 	}
 	if body.Epoch != epoch {
@@ -106,21 +110,45 @@ func (c *Client) EpochToken(ctx context.Context, name, member string, epoch uint
 // fence-peer handler uses the result to decide whether to mark the local data as outdated.
 func (c *Client) AloneHolder(ctx context.Context, name string) (string, error) {
 	var body struct{ Cluster api.Cluster }
-	err := c.doJSON(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
+	err := c.get(ctx, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", &body)
 	if err != nil || body.Cluster.Mode != api.ModeAlone {
 		return "", err
 	}
 	return body.Cluster.Primary, nil
 }
 
-// doJSON sends a hedged request, and decodes the JSON response into out with its strings escaped.
-func (c *Client) doJSON(ctx context.Context, method, path string, body []byte, out any) error {
-	raw, err := c.witnesses.DoHedged(ctx, method, path, body, 0)
+// get sends a hedged GET request, and decodes the JSON response into out with its strings escaped.
+func (c *Client) get(ctx context.Context, path string, out any) error {
+	raw, err := c.witnesses.DoHedged(ctx, http.MethodGet, path, nil, 0)
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(escape.JSONStrings(raw), out)
 }
+
+// post is like get for the calls that members repeat all the time, and which therefore back off
+// while the witnesses are overloaded.
+func (c *Client) post(ctx context.Context, path string, body []byte, backoff client.Backoff, out any) error {
+	request := client.Request{Method: http.MethodPost, Path: path, Body: body}
+	raw, err := c.witnesses.DoHedgedWithBackoff(ctx, request, backoff)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(escape.JSONStrings(raw), out)
+}
+
+// callTimeout returns the time until the deadline of ctx, but at most maxCallTimeout.
+func callTimeout(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(time.Until(deadline), maxCallTimeout)
+	}
+	return maxCallTimeout
+}
+
+// maxOverloadDelay returns how long a call with the given timeout waits at most for one overloaded
+// witness. For an agent, that is usually the interval between two renewals, in which witnesses that
+// can carry the load serve every member once. The rest of the timeout is left for another witness.
+func maxOverloadDelay(timeout time.Duration) time.Duration { return timeout * 2 / 3 }
 
 // RefusalRule returns the rule by which the witnesses refused a call, such as [api.RuleLeaseEnded],
 // or "". A refusal of the caller's address counts only if every witness has given it, because the
