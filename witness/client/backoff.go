@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http/httptrace"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,8 +15,8 @@ import (
 // witnesses therefore report their overload in a header, and the client then waits longer. Delay
 // and packet loss in the network do not make it wait longer.
 const (
-	// overloadFactor is the delay before the next call, as a multiple of the time that overloaded
-	// witnesses took for their slowest recent response.
+	// overloadFactor multiplies the time of the slowest recent response, to give the time that
+	// overloaded witnesses get for the next one.
 	overloadFactor = 2
 	// overloadMemory is how long that response counts. It covers the longest interval between two
 	// lease renewals.
@@ -29,9 +30,10 @@ type Backoff struct {
 	// Work is the time that a witness may need to process the request. It is added to
 	// [Options.HedgeDelay], and doubles with each pending call.
 	Work time.Duration
-	// MaxOverloadDelay limits the delay that an overload of the witnesses can cause. It should leave
-	// enough time to call another witness.
-	MaxOverloadDelay time.Duration
+	// MaxExtraWait limits how much later a request reaches a witness than it would without an
+	// overload. A slow witness may have failed, so the rest of the caller's time must be enough for
+	// another witness to respond.
+	MaxExtraWait time.Duration
 }
 
 // slowResponse describes a response from a witness that reported an overload.
@@ -41,63 +43,86 @@ type slowResponse struct {
 }
 
 // attempt is the state of one call to one witness.
-type attempt struct{ hasNewConnection, hasEnded atomic.Bool }
-
-// isWaitingForWitness reports whether the call is pending although the network has been shown to
-// work since it began. A reused connection does not show that, because it may have broken silently.
-func (a *attempt) isWaitingForWitness() bool { return a.hasNewConnection.Load() && !a.hasEnded.Load() }
+type attempt struct {
+	began                      time.Time
+	hasNewConnection, hasEnded atomic.Bool
+}
 
 // DoHedgedWithBackoff is like [Client.DoHedged], for requests that many clients send regularly, such
 // as lease renewals. It differs in three ways, so that overloaded witnesses can catch up:
 //
 //   - While the witnesses report an overload, it waits longer before it calls the next one.
-//   - A request that has been sent is not canceled, even if ctx ends. That would close its
-//     connection, and a new TLS handshake costs a witness more than the request does.
-//   - It does not repeat a pending call to a witness that has accepted a new connection for that
-//     call. The network is working then, and yet another connection would not be served sooner.
+//   - While they do, a request that has been sent is not canceled, even if ctx ends. That would
+//     close its connection, and a new TLS handshake costs a witness more than the request does.
+//   - It waits longer before it repeats a call to a witness that has accepted a new connection for
+//     that call. The network was working then, and another connection would not be served sooner.
+//     This rule needs no report, because the first responses of a sudden overload come late.
 func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Backoff) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	began, urls := time.Now(), c.urls.Load()
 	var attempts sync.Map // It maps each witness to its last *attempt.
 	call := func(witness string) ([]byte, error) {
-		if last, ok := attempts.Load(witness); ok && last.(*attempt).isWaitingForWitness() {
+		if last, ok := attempts.Load(witness); ok && !c.prepareRepeat(last.(*attempt), backoff) {
 			return nil, errCallPending
 		}
-		current := new(attempt)
+		current := &attempt{began: time.Now()}
 		attempts.Store(witness, current)
 		defer current.hasEnded.Store(true)
 		trace := &httptrace.ClientTrace{TLSHandshakeStart: func() { current.hasNewConnection.Store(true) }}
 		return c.callAndKeepConnection(httptrace.WithClientTrace(ctx, trace), witness, r)
 	}
-	return c.hedgeWithDelays(call, func(pending int) time.Duration {
+	body, err := c.hedgeWithDelays(call, func(pending int) time.Duration {
 		usual := c.hedgeDelay + min(backoff.Work<<(pending-1), attemptTimeout)
-		return max(usual, min(c.overloadDelay(), backoff.MaxOverloadDelay))
+		return max(usual, min(c.overloadDelay(), backoff.MaxExtraWait-time.Since(began)))
 	})
+	if hasTimedOut := err != nil && ctx.Err() != nil; hasTimedOut && c.overloadDelay() > 0 {
+		// The first witness may have failed. The next request must not spend its time there again.
+		c.urls.CompareAndSwap(urls, new(slices.Concat((*urls)[1:], (*urls)[:1])))
+	}
+	return body, err
 }
 
-// callAndKeepConnection is like callWitness, and also returns as soon as ctx ends. However, a request
-// that has a connection by then continues in the background, so that the connection can be reused.
+// prepareRepeat reports whether a witness may be called again after the given attempt. If that
+// attempt is still pending, it makes sure that the next one uses a new connection.
+func (c *Client) prepareRepeat(last *attempt, backoff Backoff) bool {
+	if last.hasEnded.Load() {
+		return true
+	}
+	if last.hasNewConnection.Load() && time.Since(last.began) < backoff.MaxExtraWait {
+		return false
+	}
+	// All connections break silently together if a firewall or a NAT gateway loses its state.
+	c.http.CloseIdleConnections()
+	return true
+}
+
+// callAndKeepConnection is like callWitness, and also returns as soon as ctx ends. However, during an
+// overload, a request that has a connection by then continues in the background.
 func (c *Client) callAndKeepConnection(ctx context.Context, witness string, r Request) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+	var hasConnection atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { hasConnection.Store(true) }}
+	requestCtx, cancel := context.WithCancel(httptrace.WithClientTrace(context.WithoutCancel(ctx), trace))
 	var body []byte
 	var err error
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		requestCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		defer cancel()
-		detach := context.AfterFunc(ctx, cancel)
-		trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { detach() }}
-		body, err = c.callWitness(httptrace.WithClientTrace(requestCtx, trace), witness, r, 0)
+		body, err = c.callWitness(requestCtx, witness, r, 0)
 	}()
 	select {
 	case <-done:
 		return body, err
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
 	}
+	if !hasConnection.Load() || c.overloadDelay() == 0 {
+		cancel()
+	}
+	return nil, context.Cause(ctx)
 }
 
 // recordResponseTime keeps the slowest recent response for as long as all responses report an

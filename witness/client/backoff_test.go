@@ -21,15 +21,16 @@ import (
 )
 
 const (
-	hedgeDelay       = 200 * time.Millisecond
-	maxOverloadDelay = 3 * time.Second
+	hedgeDelay   = 200 * time.Millisecond
+	maxExtraWait = 2 * time.Second
+	callTimeout  = 5 * time.Second
 )
 
 // slowWitness is an HTTPS server in virtual time.
 type slowWitness struct {
-	delay                 atomic.Int64 // delay is the time.Duration before each response.
-	isOverloaded          atomic.Bool
-	requests, connections atomic.Int32
+	delay                     atomic.Int64 // delay is the time.Duration before each response.
+	isOverloaded, hasNoQuorum atomic.Bool
+	requests, connections     atomic.Int32
 }
 
 func (w *slowWitness) ServeHTTP(res http.ResponseWriter, r *http.Request) {
@@ -41,20 +42,37 @@ func (w *slowWitness) ServeHTTP(res http.ResponseWriter, r *http.Request) {
 	if w.isOverloaded.Load() {
 		res.Header().Set(api.HeaderOverloaded, "true")
 	}
+	if w.hasNoQuorum.Load() {
+		http.Error(res, `{"code": "no-quorum"}`, http.StatusServiceUnavailable)
+	}
 }
 
 // slowWitnesses are three witnesses and a client that calls them like an agent.
 type slowWitnesses struct {
-	t      *testing.T
 	all    [3]slowWitness
 	client *client.Client
+	// generation is incremented to break all connections silently.
+	generation atomic.Int32
+}
+
+// breakableConn discards what is written to it once it is broken.
+type breakableConn struct {
+	net.Conn
+	isBroken func() bool
+}
+
+func (c breakableConn) Write(p []byte) (int, error) {
+	if c.isBroken() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
 }
 
 // withSlowWitnesses runs a test in virtual time. The client already has a connection to the first
 // witness, and none to the others.
 func withSlowWitnesses(t *testing.T, test func(*testing.T, *slowWitnesses)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &slowWitnesses{t: t}
+		w := new(slowWitnesses)
 		var urls []string
 		dialers := map[string]func(context.Context) (net.Conn, error){}
 		opts := client.Options{HedgeDelay: hedgeDelay, RetryInterval: 2 * hedgeDelay, KeepAlive: true}
@@ -71,7 +89,9 @@ func withSlowWitnesses(t *testing.T, test func(*testing.T, *slowWitnesses)) {
 			urls = append(urls, "https://"+address)
 			dialers[address] = func(ctx context.Context) (net.Conn, error) {
 				w.all[i].connections.Add(1)
-				return listener.Dial(ctx, "", "")
+				generation := w.generation.Load()
+				conn, err := listener.Dial(ctx, "", "")
+				return breakableConn{conn, func() bool { return w.generation.Load() != generation }}, err
 			}
 		}
 		opts.Dial = func(ctx context.Context, _, address string) (net.Conn, error) { return dialers[address](ctx) }
@@ -90,18 +110,24 @@ func (w *slowWitnesses) set(delay time.Duration, isOverloaded bool) {
 	}
 }
 
+// fail makes the witness with the given index stop responding.
+func (w *slowWitnesses) fail(index int) { w.all[index].delay.Store(int64(time.Hour)) }
+
 // callResult describes the cost of one call of the client.
 type callResult struct {
 	took                  time.Duration
 	requests, connections int32
+	hasFailed             bool
 }
 
-// call makes one successful call, and waits for the requests that continue in the background.
+// call makes one call, and waits for the requests that continue in the background.
 func (w *slowWitnesses) call(work time.Duration) (result callResult) {
 	began := time.Now()
-	backoff := client.Backoff{Work: work, MaxOverloadDelay: maxOverloadDelay}
-	must.Get(w.client.DoHedgedWithBackoff(w.t.Context(), client.Request{Method: "GET", Path: "/"}, backoff))(w.t)
-	result.took = time.Since(began)
+	backoff := client.Backoff{Work: work, MaxExtraWait: maxExtraWait}
+	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+	defer cancel()
+	_, err := w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, backoff)
+	result.took, result.hasFailed = time.Since(began), err != nil
 	time.Sleep(7 * time.Second)
 	for i := range w.all {
 		result.requests += w.all[i].requests.Swap(0)
@@ -115,7 +141,7 @@ func TestOverloadedWitnessesGetOneRequest(t *testing.T) {
 		w.set(500*time.Millisecond, true)
 		must.Equal(t, w.call(0).requests, 3, "as the number of requests before the overload is known")
 		must.Equal(t, w.call(0).requests, 1, "as the number of requests during the overload")
-		w.set(0, true)
+		w.set(time.Millisecond, true)
 		w.call(0)
 		w.set(900*time.Millisecond, true)
 		must.Equal(t, w.call(0).requests, 1, "as the number of requests after one fast response")
@@ -130,38 +156,91 @@ func TestSlowResponsesWithoutOverloadAreHedged(t *testing.T) {
 		w.set(500*time.Millisecond, false)
 		w.call(0)
 		w.set(0, false)
-		w.all[0].delay.Store(int64(time.Hour))
+		w.fail(0)
 		must.Equal(t, w.call(0).took, hedgeDelay, "as the time until the second witness responded")
 	})
 }
 
-func TestWitnessFailsDuringOverload(t *testing.T) {
-	for silence, wantDelay := range map[time.Duration]time.Duration{0: maxOverloadDelay, time.Minute: hedgeDelay} {
-		withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
-			w.set(5*time.Second, true)
-			w.call(0)
-			time.Sleep(silence)
-			w.set(0, true)
-			w.all[0].delay.Store(int64(time.Hour))
-			must.Equal(t, w.call(0).took, wantDelay, "as the time until the second witness responded")
+// The extra wait is limited for the whole call, whatever fails during an overload.
+func TestFailuresDuringOverload(t *testing.T) {
+	for name, c := range map[string]struct {
+		fault func(*slowWitnesses)
+		want  time.Duration
+	}{
+		"one witness fails":            {func(w *slowWitnesses) { w.fail(0) }, maxExtraWait},
+		"two witnesses fail":           {func(w *slowWitnesses) { w.fail(0); w.fail(1) }, maxExtraWait + hedgeDelay},
+		"all connections break":        {func(w *slowWitnesses) { w.generation.Add(1) }, maxExtraWait + 3*hedgeDelay},
+		"one witness fails much later": {func(w *slowWitnesses) { time.Sleep(30 * time.Second); w.fail(0) }, hedgeDelay},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+				w.set(3*time.Second, true)
+				w.call(0)
+				w.set(0, true)
+				c.fault(w)
+				must.Equal(t, w.call(0).took, c.want, "as the time until a witness responded")
+			})
 		})
 	}
 }
 
-// Each new connection costs the witness a TLS handshake.
-func TestSlowerRequestsKeepTheirConnections(t *testing.T) {
+// The remaining witnesses are too slow to respond after the extra wait, but not without it.
+func TestFailedWitnessIsNotCalledFirstAgain(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
-		w.set(500*time.Millisecond, false)
-		must.Equal(t, w.call(0).connections, 2, "as the number of new connections in the first call")
-		must.Equal(t, w.call(0).connections, 0, "as the number of new connections in the second call")
+		w.set(4*time.Second, true)
+		w.call(0)
+		w.fail(0)
+		first := w.call(0)
+		must.Equal(t, first.took, callTimeout, "as the time until the call failed")
+		must.Equal(t, w.call(0).took, 4*time.Second, "as the time of the next call")
 	})
 }
 
-// Only the first witness gets a second request, because its old connection may have broken.
-func TestRequestOnNewConnectionIsNotRepeated(t *testing.T) {
+// Each new connection costs the witness a TLS handshake. Without an overload, the connection of a
+// slow request is closed, because it may be broken.
+func TestSlowerRequestsKeepTheirConnections(t *testing.T) {
+	for isOverloaded, want := range map[bool]int32{true: 0, false: 1} {
+		withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+			w.set(300*time.Millisecond, isOverloaded)
+			w.call(0)
+			w.fail(0)
+			w.all[1].delay.Store(0)
+			must.Equal(t, w.call(0).connections, want, "as the number of new connections to the second witness")
+		})
+	}
+}
+
+func TestRepeatedRequests(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
-		w.set(5*time.Second, false)
-		must.Equal(t, w.call(0), callResult{took: 5 * time.Second, requests: 4, connections: 3})
+		// Only the first witness gets a second request, because its old connection may have broken.
+		w.set(1900*time.Millisecond, false)
+		must.Equal(t, w.call(0), callResult{took: 1900 * time.Millisecond, requests: 4, connections: 3})
+		// New connections can break too, so all requests are repeated after the extra wait.
+		w.set(time.Hour, false)
+		time.AfterFunc(time.Second, func() { w.set(0, false) })
+		must.Equal(t, w.call(0).took, maxExtraWait+2*hedgeDelay, "as the time until a repeated request succeeded")
+	})
+}
+
+// A witness that has responded with an error is called again without the extra wait.
+func TestRequestIsRepeatedAfterElection(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.fail(0)
+		w.fail(2)
+		w.all[1].hasNoQuorum.Store(true)
+		time.AfterFunc(2*hedgeDelay, func() { w.all[1].hasNoQuorum.Store(false) })
+		must.Equal(t, w.call(0).took, 5*hedgeDelay, "as the time until the second witness responded")
+	})
+}
+
+// The duration of a long poll says nothing about the load.
+func TestLongPollDoesNotLengthenTheWait(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.set(time.Second, true)
+		must.Get(w.client.DoHedged(t.Context(), "GET", "/", nil, time.Minute))(t)
+		w.set(0, true)
+		w.fail(0)
+		must.Equal(t, w.call(0).took, hedgeDelay, "as the time until the second witness responded")
 	})
 }
 

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 )
@@ -216,4 +218,24 @@ func TestLeaseCallsWaitForSlowLeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Concurrent calls share one request to the leader, and each gets the TTLs of its own leases.
+func TestRenewReturnsTTLsInOrder(t *testing.T) {
+	withThreeWitnesses(t, func(t *testing.T, l *testCluster) {
+		for _, id := range []int64{20, 30, 40} {
+			grantLease(t, l.leader().Node, id, id)
+		}
+		follower := l.follower()
+		must.Get(follower.Renew(t.Context(), 20))(t) // The next calls wait for the end of the batch window.
+		var clients sync.WaitGroup
+		for want, ids := range map[string][]int64{"[20 0 30]": {20, 7, 30}, "[40]": {40}, "[30 40]": {30, 40}} {
+			clients.Go(func() {
+				if ttls, err := follower.Renew(t.Context(), ids...); fmt.Sprint(ttls) != want || err != nil {
+					t.Errorf("got the TTLs %v and the error %v, want %s", ttls, err, want)
+				}
+			})
+		}
+		clients.Wait()
+	})
 }

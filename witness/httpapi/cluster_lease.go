@@ -98,7 +98,13 @@ func (a *API) respondToMember(ctx context.Context, m lease.MemberUpdate) (api.Le
 // Only a call that changes something is written to the Raft log, either at once or in a later
 // batch.
 func (a *API) processMemberUpdate(ctx context.Context, update *lease.MemberUpdate) (api.LeaseResponse, error) {
-	if err := a.admitMemberUpdate(ctx, update); err != nil {
+	if err := lease.ValidateReport(&update.Report); err != nil {
+		return api.LeaseResponse{}, err
+	}
+	if err := a.checkOrigin(ctx, update); err != nil {
+		return api.LeaseResponse{}, err
+	}
+	if err := a.recordCall(update); err != nil {
 		return api.LeaseResponse{}, err
 	}
 	ttls, err := a.backend.Renew(ctx, update.Session)
@@ -108,15 +114,9 @@ func (a *API) processMemberUpdate(ctx context.Context, update *lease.MemberUpdat
 	return a.finishRenewal(ctx, a.assessRenewal(update, ttls[0]))
 }
 
-// admitMemberUpdate makes the checks that precede the renewal of the session. It waits for the other
-// witnesses only if [API.findOriginRefusal] finds a refusal.
-func (a *API) admitMemberUpdate(ctx context.Context, update *lease.MemberUpdate) error {
-	if err := lease.ValidateReport(&update.Report); err != nil {
-		return err
-	}
-	if err := a.checkOrigin(ctx, update); err != nil {
-		return err
-	}
+// recordCall records the uptime and the sign of life of a call from the right machine. It refuses a
+// call with an outdated uptime.
+func (a *API) recordCall(update *lease.MemberUpdate) error {
 	if err := a.checkUptime(update); err != nil {
 		return err
 	}

@@ -33,9 +33,11 @@ func (a *API) renewLeaseBatch(ctx context.Context, in *body[api.BatchRequest]) (
 		update := &updates[i]
 		*update = a.newMemberUpdate(ctx, calls[i].Lease, &calls[i].LeaseRequest)
 		update.Acquire = calls[i].Acquire
-		if refusal, _ := a.findOriginRefusal(s, update); refusal != nil {
+		if invalid := lease.ValidateReport(&update.Report); invalid != nil {
+			errs[i] = invalid
+		} else if refusal, _ := a.findOriginRefusal(s, update); refusal != nil {
 			waiting.Go(func() { responses[i], errs[i] = a.processMemberUpdate(ctx, update) })
-		} else if errs[i] = a.admitMemberUpdate(ctx, update); errs[i] == nil {
+		} else if errs[i] = a.recordCall(update); errs[i] == nil {
 			admitted, sessions = append(admitted, i), append(sessions, update.Session)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/test/must"
@@ -120,6 +122,27 @@ func TestBatchRenewsSessionsTogether(t *testing.T) {
 	}
 	must.Equal(t, strings.Join(outcomes, " "), "not-found first refused last")
 	must.Equal(t, renewals, 1, "as the number of requests to the Raft leader")
+}
+
+// slowProposals is a backend that takes a second to commit an entry.
+type slowProposals struct{ *memapi.Backend }
+
+func (b slowProposals) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
+	time.Sleep(time.Second)
+	return b.Backend.Propose(ctx, cmd)
+}
+
+func TestCallsOfABatchAreCommittedConcurrently(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, authenticator := newSecuredDemo(t)
+		configureLeases(t, d.mem, "one", "two")
+		d.rebuildAPI(httpapi.Options{Authenticator: authenticator, Backend: slowProposals{d.mem}})
+		call := func(name string) string { return `{"lease":"` + name + `","acquire":true,` + readyCall + "}" }
+		began := time.Now()
+		_, body := d.doRequest("POST", "/v1/leases/renew", `{"calls":[`+call("one")+","+call("two")+"]}", "Who", "admin")
+		must.Equal(t, strings.Count(body, `"holds":true`), 2, "as the number of acquired leases")
+		must.Equal(t, time.Since(began), time.Second, "as the virtual time of the request")
+	})
 }
 
 // exhaustedAuthenticator rejects every request for exceeding its rate limit.

@@ -23,6 +23,8 @@ const (
 	// hedgeDelayPerCall is the time that a witness gets for each call in a batch before the next
 	// witness is queried too.
 	hedgeDelayPerCall = 10 * time.Millisecond
+	// defaultBatchTimeout applies to a call without a deadline.
+	defaultBatchTimeout = time.Minute
 )
 
 // batcher detects whether a client uses several leases, and holds the batch that is being
@@ -39,8 +41,8 @@ type batcher struct {
 type batch struct {
 	calls []json.RawMessage
 	bytes int
-	// shortestTimeout and longestTimeout are the extremes among the timeouts of the calls.
-	shortestTimeout, longestTimeout time.Duration
+	// deadline is the latest deadline among the calls.
+	deadline time.Time
 
 	done    chan struct{}
 	results []api.BatchResult
@@ -68,7 +70,11 @@ func (b *batcher) recordLease(name string) (time.Time, bool) {
 // interval, counted from since. Leases with the same TTL therefore make their next calls at the
 // same time, and share a batch.
 func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.BatchCall) (api.LeaseResponse, error) {
-	sent, timeout := time.Now(), callTimeout(ctx)
+	sent := time.Now()
+	deadline, hasDeadline := ctx.Deadline()
+	if !hasDeadline {
+		deadline = sent.Add(defaultBatchTimeout)
+	}
 	raw, err := json.Marshal(call)
 	if err != nil {
 		return api.LeaseResponse{}, err
@@ -76,15 +82,16 @@ func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.Batc
 	c.batcher.mu.Lock()
 	current := c.batcher.pending
 	if current == nil || len(current.calls) == api.MaxBatch || current.bytes+len(raw) > maxBatchBytes {
-		current = &batch{shortestTimeout: timeout, done: make(chan struct{})}
+		current = &batch{done: make(chan struct{})}
 		c.batcher.pending = current
 		time.AfterFunc(gatherTime, func() { c.sendBatch(current) })
 	}
 	index := len(current.calls)
 	current.calls = append(current.calls, raw)
 	current.bytes += len(raw)
-	current.shortestTimeout = min(current.shortestTimeout, timeout)
-	current.longestTimeout = max(current.longestTimeout, timeout)
+	if deadline.After(current.deadline) {
+		current.deadline = deadline
+	}
 	c.batcher.mu.Unlock()
 	select {
 	case <-current.done:
@@ -124,11 +131,11 @@ func (c *Client) sendBatch(b *batch) {
 	var out api.BatchResponse
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
 	// Once all callers have given up, their new calls replace this batch.
-	ctx, cancel := context.WithTimeout(context.Background(), b.longestTimeout)
+	ctx, cancel := context.WithDeadline(context.Background(), b.deadline)
 	defer cancel()
 	b.err = c.post(ctx, "/v1/leases/renew", raw, client.Backoff{
-		Work:             time.Duration(len(b.calls)) * hedgeDelayPerCall,
-		MaxOverloadDelay: maxOverloadDelay(b.shortestTimeout),
+		Work:         time.Duration(len(b.calls)) * hedgeDelayPerCall,
+		MaxExtraWait: c.maxExtraWait(),
 	}, &out)
 	b.results = out.Results
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
@@ -21,8 +22,10 @@ import (
 // small fraction of the shortest lease.
 const hedgeDelay = 200 * time.Millisecond
 
-// maxCallTimeout is the timeout that is assumed for a call with a later deadline, or with none.
-const maxCallTimeout = 15 * time.Second
+// extraWaitDivisor limits the extra time that a call waits for an overloaded witness to a fraction
+// of the TTL. A primary demotes itself if a renewal takes 7/15 of the TTL, so more than half of that
+// time remains for another witness.
+const extraWaitDivisor = 5
 
 // Config holds the addresses of the witnesses and the credentials of the client.
 type Config struct {
@@ -39,6 +42,8 @@ type Config struct {
 type Client struct {
 	witnesses *client.Client
 	batcher   batcher
+	// shortestTTL is the shortest TTL in any response, in seconds. It is 0 before the first one.
+	shortestTTL atomic.Int64
 }
 
 // New returns a client. It reads the files that the configuration names, and returns all
@@ -64,6 +69,7 @@ func New(c Config) (*Client, error) {
 func (c *Client) Call(
 	ctx context.Context, name, verb string, call api.ReleaseRequest,
 ) (response api.LeaseResponse, err error) {
+	defer func() { c.recordTTL(response.TTL) }()
 	if since, hasManyLeases := c.batcher.recordLease(name); hasManyLeases && verb != "release" {
 		return c.callInBatch(ctx, since, api.BatchCall{
 			Lease:        name,
@@ -72,12 +78,13 @@ func (c *Client) Call(
 		})
 	}
 	var body any = call.LeaseRequest
+	backoff := client.Backoff{MaxExtraWait: c.maxExtraWait()}
 	if verb == "release" {
 		body = call
+		backoff = client.Backoff{} // Releases are rare, and a failover may be waiting for this one.
 	}
 	raw, err := json.Marshal(body)
 	if err == nil {
-		backoff := client.Backoff{MaxOverloadDelay: maxOverloadDelay(callTimeout(ctx))}
 		err = c.post(ctx, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, backoff, &response)
 	}
 	if err == nil && response.Lease != name {
@@ -137,18 +144,21 @@ func (c *Client) post(ctx context.Context, path string, body []byte, backoff cli
 	return json.Unmarshal(escape.JSONStrings(raw), out)
 }
 
-// callTimeout returns the time until the deadline of ctx, but at most maxCallTimeout.
-func callTimeout(ctx context.Context) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return min(time.Until(deadline), maxCallTimeout)
+// recordTTL records the TTL of a response, in seconds. It ignores 0.
+func (c *Client) recordTTL(ttl int64) {
+	for ttl > 0 {
+		shortest := c.shortestTTL.Load()
+		isKnown := shortest != 0 && shortest <= ttl
+		if isKnown || c.shortestTTL.CompareAndSwap(shortest, ttl) {
+			return
+		}
 	}
-	return maxCallTimeout
 }
 
-// maxOverloadDelay returns how long a call with the given timeout waits at most for one overloaded
-// witness. For an agent, that is usually the interval between two renewals, in which witnesses that
-// can carry the load serve every member once. The rest of the timeout is left for another witness.
-func maxOverloadDelay(timeout time.Duration) time.Duration { return timeout * 2 / 3 }
+// maxExtraWait returns the value of [client.Backoff.MaxExtraWait] for renewals.
+func (c *Client) maxExtraWait() time.Duration {
+	return time.Duration(c.shortestTTL.Load()) * time.Second / extraWaitDivisor
+}
 
 // RefusalRule returns the rule by which the witnesses refused a call, such as [api.RuleLeaseEnded],
 // or "". A refusal of the caller's address counts only if every witness has given it, because the
