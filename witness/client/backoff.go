@@ -21,6 +21,8 @@ const (
 	// overloadMemory is how long that response counts. It covers the longest interval between two
 	// lease renewals.
 	overloadMemory = 15 * time.Second
+	// unresponsiveFactor multiplies [Backoff.MaxExtraWait] after a call without any response.
+	unresponsiveFactor = 2
 )
 
 var errCallPending = errors.New("the witness has not responded to the previous call yet")
@@ -49,7 +51,7 @@ type attempt struct {
 }
 
 // DoHedgedWithBackoff is like [Client.DoHedged], for requests that many clients send regularly, such
-// as lease renewals. It differs in three ways, so that overloaded witnesses can catch up:
+// as lease renewals. It differs as follows, so that overloaded witnesses can catch up:
 //
 //   - While the witnesses report an overload, it waits longer before it calls the next one.
 //   - While they do, a request that has been sent is not canceled, even if ctx ends. That would
@@ -57,11 +59,15 @@ type attempt struct {
 //   - It waits longer before it repeats a call to a witness that has accepted a new connection for
 //     that call. The network was working then, and another connection would not be served sooner.
 //     This rule needs no report, because the first responses of a sudden overload come late.
+//
+// Severely overloaded witnesses accept connections, but send no response and thus no report. After a
+// call has failed in that way, the next call gives each witness twice [Backoff.MaxExtraWait].
 func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Backoff) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	began, urls := time.Now(), c.urls.Load()
+	began, urls, responses := time.Now(), c.urls.Load(), c.responses.Load()
 	var attempts sync.Map // It maps each witness to its last *attempt.
+	var hasConnected atomic.Bool
 	call := func(witness string) ([]byte, error) {
 		if last, ok := attempts.Load(witness); ok && !c.prepareRepeat(last.(*attempt), backoff) {
 			return nil, errCallPending
@@ -69,14 +75,22 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 		current := &attempt{began: time.Now()}
 		attempts.Store(witness, current)
 		defer current.hasEnded.Store(true)
-		trace := &httptrace.ClientTrace{TLSHandshakeStart: func() { current.hasNewConnection.Store(true) }}
+		trace := &httptrace.ClientTrace{TLSHandshakeStart: func() {
+			current.hasNewConnection.Store(true)
+			hasConnected.Store(true)
+		}}
 		return c.callAndKeepConnection(httptrace.WithClientTrace(ctx, trace), witness, r)
 	}
 	body, err := c.hedgeWithDelays(call, func(pending int) time.Duration {
 		usual := c.hedgeDelay + min(backoff.Work<<(pending-1), attemptTimeout)
+		if c.wereUnresponsive.Load() {
+			return max(usual, unresponsiveFactor*backoff.MaxExtraWait)
+		}
 		return max(usual, min(c.overloadDelay(), backoff.MaxExtraWait-time.Since(began)))
 	})
-	if hasTimedOut := err != nil && ctx.Err() != nil; hasTimedOut && c.overloadDelay() > 0 {
+	hasResponse := c.responses.Load() != responses
+	c.wereUnresponsive.Store(hasConnected.Load() && !hasResponse)
+	if hasTimedOut := err != nil && ctx.Err() != nil; hasTimedOut && c.seemsOverloaded() {
 		// The first witness may have failed. The next request must not spend its time there again.
 		c.urls.CompareAndSwap(urls, new(slices.Concat((*urls)[1:], (*urls)[:1])))
 	}
@@ -119,7 +133,7 @@ func (c *Client) callAndKeepConnection(ctx context.Context, witness string, r Re
 		return body, err
 	case <-ctx.Done():
 	}
-	if !hasConnection.Load() || c.overloadDelay() == 0 {
+	if !hasConnection.Load() || !c.seemsOverloaded() {
 		cancel()
 	}
 	return nil, context.Cause(ctx)
@@ -129,12 +143,17 @@ func (c *Client) callAndKeepConnection(ctx context.Context, witness string, r Re
 // overload. The last response alone would be a poor estimate, because a queue that is served in
 // bursts gives some requests a fast response.
 func (c *Client) recordResponseTime(took time.Duration, isOverloaded bool) {
+	c.responses.Add(1)
 	if !isOverloaded {
 		c.slowestResponse.Store(nil)
+		c.wereUnresponsive.Store(false)
 	} else if overloadFactor*took >= c.overloadDelay() {
 		c.slowestResponse.Store(&slowResponse{took, time.Now()})
 	}
 }
+
+// seemsOverloaded reports whether the witnesses have recently reported an overload or been unresponsive.
+func (c *Client) seemsOverloaded() bool { return c.overloadDelay() > 0 || c.wereUnresponsive.Load() }
 
 // overloadDelay returns how long overloaded witnesses should get for a response. It is 0 unless the
 // last response has reported an overload.

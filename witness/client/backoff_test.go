@@ -222,6 +222,21 @@ func TestRepeatedRequests(t *testing.T) {
 	})
 }
 
+// Severely overloaded witnesses accept connections, but cannot report their overload.
+func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.set(time.Hour, false)
+		must.Equal(t, w.call(0).requests, 7, "as the number of requests in the first call")
+		must.Equal(t, w.call(0).requests, 2, "as the number of requests in the second call")
+		w.set(0, false)
+		w.fail(2) // The two timeouts have moved this witness to the front.
+		must.Equal(t, w.call(0).took, 2*maxExtraWait, "as the time until another witness responded")
+		w.set(0, false)
+		w.fail(0)
+		must.Equal(t, w.call(0).took, hedgeDelay, "as that time after the witnesses have recovered")
+	})
+}
+
 // A witness that has responded with an error is called again without the extra wait.
 func TestRequestIsRepeatedAfterElection(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {

@@ -66,6 +66,10 @@ type Client struct {
 
 	// slowestResponse is nil unless the last response has reported an overload.
 	slowestResponse atomic.Pointer[slowResponse]
+	responses       atomic.Uint64 // responses counts the responses, except those to long polls.
+	// wereUnresponsive is true if no witness has responded during the last call with backoff, although
+	// one has accepted a connection.
+	wereUnresponsive atomic.Bool
 }
 
 // New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 )
 
-// TestRecoveryFromOverload checks that a short overload of the witnesses ends when its cause does.
+// TestRecoveryFromOverload checks that an overload of the witnesses ends when its cause does.
 // Clients that repeat their late requests can keep the witnesses overloaded until the leases of
 // healthy primaries expire.
 //
@@ -23,7 +23,8 @@ func TestRecoveryFromOverload(t *testing.T) {
 	const (
 		normalLimit   = 2
 		overloadLimit = 0.2
-		overloadTime  = 2 * time.Second
+		shortOverload = 2 * time.Second
+		longOverload  = 8 * time.Second
 	)
 	for name, clusters := range map[string]layout{
 		"one lease on each host":   {pairs: 160, leasesPerPair: 1},
@@ -34,14 +35,22 @@ func TestRecoveryFromOverload(t *testing.T) {
 			clusters.dialFrom = func(local string) dialFunc { return dialFromLoopback(witnesses, local) }
 			c := startMembers(t, witnesses, clusters)
 			limitCPU := prepareCPULimit(t, witnesses)
+			overloadFor := func(duration time.Duration) {
+				limitCPU(overloadLimit)
+				lab.Sleep(t, duration)
+				limitCPU(normalLimit)
+				lab.Sleep(t, 2*leaseTTL)
+			}
 
 			limitCPU(normalLimit)
 			lab.Sleep(t, leaseTTL)
+			overloadFor(shortOverload)
 			c.checkNoLeaseWasLost(t)
-			limitCPU(overloadLimit)
-			lab.Sleep(t, overloadTime)
-			limitCPU(normalLimit)
-			lab.Sleep(t, 2*leaseTTL)
+
+			// Renewals are too late during a long overload. They must be on time again afterward.
+			overloadFor(longOverload)
+			t.Logf("%d renewals were too late in the long overload", c.lateRenewals.Swap(0))
+			lab.Sleep(t, leaseTTL)
 			c.checkNoLeaseWasLost(t)
 		})
 	}
