@@ -167,10 +167,10 @@ func TestFailuresDuringOverload(t *testing.T) {
 		fault func(*slowWitnesses)
 		want  time.Duration
 	}{
-		"one witness fails":            {func(w *slowWitnesses) { w.fail(0) }, maxExtraWait},
-		"two witnesses fail":           {func(w *slowWitnesses) { w.fail(0); w.fail(1) }, maxExtraWait + hedgeDelay},
-		"all connections break":        {func(w *slowWitnesses) { w.generation.Add(1) }, maxExtraWait + 3*hedgeDelay},
-		"one witness fails much later": {func(w *slowWitnesses) { time.Sleep(30 * time.Second); w.fail(0) }, hedgeDelay},
+		"one witness fails":       {func(w *slowWitnesses) { w.fail(0) }, maxExtraWait},
+		"two witnesses fail":      {func(w *slowWitnesses) { w.fail(0); w.fail(1) }, maxExtraWait + hedgeDelay},
+		"all connections break":   {func(w *slowWitnesses) { w.generation.Add(1) }, maxExtraWait + 3*hedgeDelay},
+		"one witness fails later": {func(w *slowWitnesses) { time.Sleep(30 * time.Second); w.fail(0) }, hedgeDelay},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
