@@ -16,7 +16,7 @@ import (
 // the whole request, so that the client tries the next witness.
 //
 // The steps are those of [API.processMemberUpdate], but all sessions are renewed at once. Only a call
-// that has to wait for the Raft leader by itself gets a goroutine. With one goroutine for every call,
+// that needs its own request to the Raft leader gets a goroutine. With one goroutine for every call,
 // the Raft goroutines of a busy witness would wait behind thousands of others.
 func (a *API) renewLeaseBatch(ctx context.Context, in *body[api.BatchRequest]) (api.BatchResponse, error) {
 	calls, s := in.Body.Calls, a.backend.State()
