@@ -21,7 +21,8 @@ const (
 	// overloadMemory is how long that response counts. It covers the longest interval between two
 	// lease renewals.
 	overloadMemory = 15 * time.Second
-	// unresponsiveFactor multiplies [Backoff.MaxExtraWait] after a call without any response.
+	// unresponsiveFactor multiplies [Backoff.MaxExtraWait] once the witnesses have been unresponsive
+	// for too long.
 	unresponsiveFactor = 2
 )
 
@@ -36,6 +37,9 @@ type Backoff struct {
 	// overload. A slow witness may have failed, so the rest of the caller's time must be enough for
 	// another witness to respond.
 	MaxExtraWait time.Duration
+	// Deadline is the time within which the caller needs a response, including all retries. After
+	// that time, MaxExtraWait may be exceeded.
+	Deadline time.Duration
 }
 
 // slowResponse describes a response from a witness that reported an overload.
@@ -60,8 +64,8 @@ type attempt struct {
 //     that call. The network was working then, and another connection would not be served sooner.
 //     This rule needs no report, because the first responses of a sudden overload come late.
 //
-// Severely overloaded witnesses accept connections, but send no response and thus no report. After a
-// call has failed in that way, the next call gives each witness twice [Backoff.MaxExtraWait].
+// Severely overloaded witnesses accept connections, but send no response and thus no report. Once
+// calls have failed in that way for [Backoff.Deadline], each witness gets twice [Backoff.MaxExtraWait].
 func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Backoff) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -83,13 +87,16 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 	}
 	body, err := c.hedgeWithDelays(call, func(pending int) time.Duration {
 		usual := c.hedgeDelay + min(backoff.Work<<(pending-1), attemptTimeout)
-		if c.wereUnresponsive.Load() {
+		if since := c.unresponsiveSince.Load(); since != nil && began.Sub(*since) >= backoff.Deadline {
 			return max(usual, unresponsiveFactor*backoff.MaxExtraWait)
 		}
 		return max(usual, min(c.overloadDelay(), backoff.MaxExtraWait-time.Since(began)))
 	})
-	hasResponse := c.responses.Load() != responses
-	c.wereUnresponsive.Store(hasConnected.Load() && !hasResponse)
+	if hasResponse := c.responses.Load() != responses; hasConnected.Load() && !hasResponse {
+		c.unresponsiveSince.CompareAndSwap(nil, &began)
+	} else {
+		c.unresponsiveSince.Store(nil)
+	}
 	if hasTimedOut := err != nil && ctx.Err() != nil; hasTimedOut && c.seemsOverloaded() {
 		// The first witness may have failed. The next request must not spend its time there again.
 		c.urls.CompareAndSwap(urls, new(slices.Concat((*urls)[1:], (*urls)[:1])))
@@ -146,14 +153,16 @@ func (c *Client) recordResponseTime(took time.Duration, isOverloaded bool) {
 	c.responses.Add(1)
 	if !isOverloaded {
 		c.slowestResponse.Store(nil)
-		c.wereUnresponsive.Store(false)
+		c.unresponsiveSince.Store(nil)
 	} else if overloadFactor*took >= c.overloadDelay() {
 		c.slowestResponse.Store(&slowResponse{took, time.Now()})
 	}
 }
 
 // seemsOverloaded reports whether the witnesses have recently reported an overload or been unresponsive.
-func (c *Client) seemsOverloaded() bool { return c.overloadDelay() > 0 || c.wereUnresponsive.Load() }
+func (c *Client) seemsOverloaded() bool {
+	return c.overloadDelay() > 0 || c.unresponsiveSince.Load() != nil
+}
 
 // overloadDelay returns how long overloaded witnesses should get for a response. It is 0 unless the
 // last response has reported an overload.

@@ -53,6 +53,8 @@ type slowWitnesses struct {
 	client *client.Client
 	// generation is incremented to break all connections silently.
 	generation atomic.Int32
+	// resetsConnections makes all witnesses close a connection when they receive a request on it.
+	resetsConnections atomic.Bool
 }
 
 // breakableConn discards what is written to it once it is broken.
@@ -78,9 +80,15 @@ func withSlowWitnesses(t *testing.T, test func(*testing.T, *slowWitnesses)) {
 		opts := client.Options{HedgeDelay: hedgeDelay, RetryInterval: 2 * hedgeDelay, KeepAlive: true}
 		for i := range w.all {
 			listener := vmtest.NewListener()
+			handler := http.HandlerFunc(func(res http.ResponseWriter, r *http.Request) {
+				if w.resetsConnections.Load() {
+					panic(http.ErrAbortHandler)
+				}
+				w.all[i].ServeHTTP(res, r)
+			})
 			server := &httptest.Server{
 				Listener: listener,
-				Config:   &http.Server{Handler: &w.all[i], ErrorLog: log.New(io.Discard, "", 0)},
+				Config:   &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)},
 			}
 			server.StartTLS()
 			defer server.Close()
@@ -113,6 +121,10 @@ func (w *slowWitnesses) set(delay time.Duration, isOverloaded bool) {
 // fail makes the witness with the given index stop responding.
 func (w *slowWitnesses) fail(index int) { w.all[index].delay.Store(int64(time.Hour)) }
 
+func newBackoff(work time.Duration) client.Backoff {
+	return client.Backoff{Work: work, MaxExtraWait: maxExtraWait, Deadline: callTimeout}
+}
+
 // callResult describes the cost of one call of the client.
 type callResult struct {
 	took                  time.Duration
@@ -123,10 +135,9 @@ type callResult struct {
 // call makes one call, and waits for the requests that continue in the background.
 func (w *slowWitnesses) call(work time.Duration) (result callResult) {
 	began := time.Now()
-	backoff := client.Backoff{Work: work, MaxExtraWait: maxExtraWait}
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	_, err := w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, backoff)
+	_, err := w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, newBackoff(work))
 	result.took, result.hasFailed = time.Since(began), err != nil
 	time.Sleep(7 * time.Second)
 	for i := range w.all {
@@ -234,6 +245,22 @@ func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
 		w.set(0, false)
 		w.fail(0)
 		must.Equal(t, w.call(0).took, hedgeDelay, "as that time after the witnesses have recovered")
+	})
+}
+
+// After a call that fails quickly, the primary still has time, which a longer wait would use up.
+func TestQuickFailureDoesNotLengthenTheWait(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.resetsConnections.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
+		defer cancel()
+		request := client.Request{Method: "POST", Path: "/"}
+		if _, err := w.client.DoHedgedWithBackoff(ctx, request, newBackoff(0)); err == nil {
+			t.Fatal("the call succeeded")
+		}
+		w.resetsConnections.Store(false)
+		w.fail(0)
+		must.Equal(t, w.call(0).took, hedgeDelay, "as the time until the second witness responded")
 	})
 }
 

@@ -67,9 +67,9 @@ type Client struct {
 	// slowestResponse is nil unless the last response has reported an overload.
 	slowestResponse atomic.Pointer[slowResponse]
 	responses       atomic.Uint64 // responses counts the responses, except those to long polls.
-	// wereUnresponsive is true if no witness has responded during the last call with backoff, although
-	// one has accepted a connection.
-	wereUnresponsive atomic.Bool
+	// unresponsiveSince is the start of a series of calls with backoff during which witnesses accepted
+	// connections, but sent no response. It is nil if the last call was not such a call.
+	unresponsiveSince atomic.Pointer[time.Time]
 }
 
 // New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It

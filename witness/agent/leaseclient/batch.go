@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/client"
 )
 
 // A program with many leases, such as one for each shard, combines their calls into one batch
@@ -133,9 +132,7 @@ func (c *Client) sendBatch(b *batch) {
 	// Once all callers have given up, their new calls replace this batch.
 	ctx, cancel := context.WithDeadline(context.Background(), b.deadline)
 	defer cancel()
-	b.err = c.post(ctx, "/v1/leases/renew", raw, client.Backoff{
-		Work:         time.Duration(len(b.calls)) * hedgeDelayPerCall,
-		MaxExtraWait: c.maxExtraWait(),
-	}, &out)
+	backoff := c.renewalBackoff(time.Duration(len(b.calls)) * hedgeDelayPerCall)
+	b.err = c.post(ctx, "/v1/leases/renew", raw, backoff, &out)
 	b.results = out.Results
 }

@@ -22,11 +22,6 @@ import (
 // small fraction of the shortest lease.
 const hedgeDelay = 200 * time.Millisecond
 
-// extraWaitDivisor limits the extra time that a call waits for an overloaded witness to a fraction
-// of the TTL. A primary demotes itself if a renewal takes 7/15 of the TTL, so more than half of that
-// time remains for another witness.
-const extraWaitDivisor = 5
-
 // Config holds the addresses of the witnesses and the credentials of the client.
 type Config struct {
 	Witnesses       []string `yaml:"witnesses"` // Witnesses lists the URLs of the witnesses.
@@ -78,7 +73,7 @@ func (c *Client) Call(
 		})
 	}
 	var body any = call.LeaseRequest
-	backoff := client.Backoff{MaxExtraWait: c.maxExtraWait()}
+	backoff := c.renewalBackoff(0)
 	if verb == "release" {
 		body = call
 		backoff = client.Backoff{} // Releases are rare, and a failover may be waiting for this one.
@@ -155,9 +150,13 @@ func (c *Client) recordTTL(ttl int64) {
 	}
 }
 
-// maxExtraWait returns the value of [client.Backoff.MaxExtraWait] for renewals.
-func (c *Client) maxExtraWait() time.Duration {
-	return time.Duration(c.shortestTTL.Load()) * time.Second / extraWaitDivisor
+// renewalBackoff returns the backoff for renewals that take a witness the given time to process.
+//
+// A renewal is due after a third of the TTL, and a primary demotes itself after four fifths, so the
+// renewal has 7/15 of the TTL. The extra wait leaves more than half of that for another witness.
+func (c *Client) renewalBackoff(work time.Duration) client.Backoff {
+	ttl := time.Duration(c.shortestTTL.Load()) * time.Second
+	return client.Backoff{Work: work, MaxExtraWait: ttl / 5, Deadline: ttl * 7 / 15}
 }
 
 // RefusalRule returns the rule by which the witnesses refused a call, such as [api.RuleLeaseEnded],

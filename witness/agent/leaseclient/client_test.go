@@ -20,13 +20,13 @@ func TestExtraWaitFollowsShortestTTL(t *testing.T) {
 	}))
 	defer witness.Close()
 	c := must.Get(New(Config{Witnesses: []string{witness.URL}}))(t)
-	must.Equal(t, c.maxExtraWait(), 0, "before the first response")
+	must.Equal(t, c.renewalBackoff(0).MaxExtraWait, 0, "before the first response")
 	for _, step := range []struct {
 		ttl  int64
 		want time.Duration
 	}{{10, 2 * time.Second}, {2, 400 * time.Millisecond}, {0, 400 * time.Millisecond}, {30, 400 * time.Millisecond}} {
 		ttl.Store(step.ttl)
 		must.Get(c.Call(t.Context(), "db", "renew", api.ReleaseRequest{}))(t)
-		must.Equal(t, c.maxExtraWait(), step.want, "after a response with the TTL", step.ttl)
+		must.Equal(t, c.renewalBackoff(0).MaxExtraWait, step.want, "after a response with the TTL", step.ttl)
 	}
 }
