@@ -48,7 +48,7 @@ cross: ## compile the released programs for 32-bit ARM, where some system types 
 	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build -tags vmclients $(FAST_COMPILE) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness $(CHILDREN)
 
 # The linter is not in go.mod, so that its dependencies do not reach programs that import the client.
-GOLANGCI_VERSION := v2.12.2
+GOLANGCI_VERSION := v2.16.0
 GOLANGCI         ?= out/tools/$(GOLANGCI_VERSION)/golangci-lint
 out/tools/%/golangci-lint:
 	CGO_ENABLED=0 GOBIN=$(abspath $(@D)) $(GO) install $(FAST_COMPILE) -ldflags=-s github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$*
@@ -59,8 +59,9 @@ lint: $(GOLANGCI) ## run golangci-lint (GOLANGCI=path uses an installed copy)
 	CGO_ENABLED=0 GOLANGCI_LINT_CACHE=$(CURDIR)/out/lint-cache $(GOLANGCI) run $(PKGS)
 
 # Only the checks of the web UI need Node.js. Building it needs only Go.
-BIOME := npx --yes @biomejs/biome@2.6.12
+BIOME := npx --yes @biomejs/biome@2.6.13
 lint-ui: ## check the format of the web UI's JavaScript and CSS, and lint them (requires Node.js)
+	@test/require-node.sh
 	cd witness/webui && $(BIOME) ci --error-on-warnings
 
 fmt: $(GOLANGCI) ## format the Go files and the web UI
@@ -68,7 +69,7 @@ fmt: $(GOLANGCI) ## format the Go files and the web UI
 	cd witness/webui && $(BIOME) format --write
 
 vulncheck: ## check the dependencies for known vulnerabilities (requires access to the Go vulnerability database)
-	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -tags vmclients $(PKGS)
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0 -tags vmclients $(PKGS)
 
 raft-long: ## run the complete Raft fault injection tests, of which `make test` runs a subset
 	CGO_ENABLED=0 $(GO) test ./witness/consensus -args -long

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
-# gofish v0.25.0 cannot switch an outlet of a Redfish PDU, because it misnames the parameter of the action.
+# gofish v0.29.0, like v0.25.0, cannot switch an outlet of a Redfish PDU, because it misnames the parameter of the action.
 # Version v0.20.0 works.
 #
 # The library is github.com/stmcginnis/gofish. DMTF's schema Outlet.v1_4_4 (DSP8010) calls the parameter of
 # Outlet.PowerControl "PowerState". With an outlet that accepts only that name, the results are:
 #
 #   v0.20.0   sends {"PowerState":"Off"}         204, the outlet is off
-#   v0.25.0   sends {"OutletPowerState":"Off"}   400, PowerControl returns the error and the outlet stays on
+#   v0.29.0   sends {"OutletPowerState":"Off"}   400, PowerControl returns the error and the outlet stays on
 #
 # The wrong name is the name of the Go type. Users of the newest version must build their own request for outlets.
 #
-# This script requires Go 1.24 or later and ca-certificates. It uses a temporary directory and loopback.
+# This script requires Go 1.27 or later and ca-certificates. It uses a temporary directory and loopback.
 set -euo pipefail
 t=$(mktemp -d)
 trap 'chmod -R u+w "$t"; rm -rf "$t"' EXIT
@@ -70,7 +70,7 @@ try() {
 			fmt.Printf("sent %s, error: %t, outlet: %s\n", sent, err != nil, state)
 		}
 	END
-	printf 'module try\n\ngo 1.24\n' >go.mod
+	printf 'module try\n\ngo 1.27\n' >go.mod
 	go get "github.com/stmcginnis/gofish@$1" 2>go.log || { cat go.log && exit 1; }
 	local said
 	said=$(timeout 300 go run .)
@@ -79,4 +79,4 @@ try() {
 	[ "$said" = "$3" ] || { echo "this has changed" >&2 && exit 1; }
 }
 try v0.20.0 redfish 'sent {"PowerState":"Off"}, error: false, outlet: Off' 'err = '
-try v0.25.0 schemas 'sent {"OutletPowerState":"Off"}, error: true, outlet: On' '_, err = '
+try v0.29.0 schemas 'sent {"OutletPowerState":"Off"}, error: true, outlet: On' '_, err = '

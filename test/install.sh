@@ -40,8 +40,7 @@ packages="$packages $vip_manager"
 	ceph-mon ceph-mgr ceph-osd ceph-mds ceph-fuse ceph-common python3-rbd python3-cephfs
 	glusterfs-server glusterfs-client attr
 "
-# A Node.js from another source is kept, because Debian's packages would conflict with it.
-[ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
+[ "${1:-all}" = peers ] || "$(dirname "$0")/require-node.sh"
 
 # The vip-manager of Debian 12 supports only the etcd v2 API. The package of Debian 13 is unpacked alongside it, with
 # package lists of its own, so that this machine's apt sources do not change.

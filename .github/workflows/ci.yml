@@ -13,13 +13,16 @@ jobs:
     runs-on: ubuntu-latest
     # The tests install Debian's packages and create network namespaces.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory '*'
       - run: .ci/run fast
 
@@ -28,7 +31,7 @@ jobs:
     runs-on: ubuntu-latest
     # The tests install Debian's packages and create network namespaces.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     timeout-minutes: 60
     strategy:
@@ -39,5 +42,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ matrix.stage }}

@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-latest
     # The tests install Debian's packages and create network namespaces.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     timeout-minutes: 360
     strategy:
@@ -39,6 +39,9 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory '*'
       - if: startsWith(matrix.target, 'release')
         run: apt-get update && apt-get install -y dosfstools mtools e2fsprogs zstd qemu-utils jq

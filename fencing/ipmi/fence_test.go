@@ -50,8 +50,7 @@ func replaceResponses(wantType byte, tamper func(p []byte) [][]byte) func(bool, 
 const anyKind, challenge, encrypted = 0xff, 0x13, 0xc0
 
 // forgeOffResponse returns an unauthenticated IPMI 1.5 response that reports the machine as off to
-// the request with sequence number seq. Without the driver's verification, go-ipmi v0.9.1 accepts
-// it.
+// the request with sequence number seq.
 func forgeOffResponse(seq byte) []byte {
 	message := []byte{0x81, 0x01 << 2, 0, 0x20, seq << 2, 0x01, 0x00, 0, 0, 0, 0}
 	head := []byte{6, 0, 0xff, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, byte(len(message))}

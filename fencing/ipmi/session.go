@@ -100,8 +100,8 @@ func shouldRetryLogin(err error, attempts int) bool {
 
 // login opens a session with one cipher suite by performing the handshake of IPMI 2.0, section
 // 13.15: an Open Session request, the key exchange (RAKP messages 1 to 4), and a request for the
-// privilege level. It does not use the library's Connect, which accepts any algorithms that the BMC
-// responds with, including none, and leaks a goroutine.
+// privilege level. It does not use the library's Connect, because each step needs its own rule for
+// resending.
 //
 // Some BMCs, and ipmi_sim, do not respond to a cipher suite that they lack. Unless isLastSuite is
 // set, login therefore waits only briefly for the first response and then returns errSuiteIgnored.
@@ -110,9 +110,8 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 	if err != nil {
 		return nil, err
 	}
-	// The library does not verify responses, so all traffic passes through a verifyingConn, which
-	// drops forged, replayed and late ones. It numbers the login requests with a tag to match their
-	// responses.
+	// All traffic passes through a verifyingConn, which drops forged, replayed and late responses. It
+	// numbers the login requests with a tag to match their responses.
 	verifier := &verifyingConn{
 		Conn:     conn,
 		user:     d.config.Username,
@@ -134,28 +133,17 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 	sess.client.WithCipherSuiteID(types.CipherSuiteID(suiteID)).WithMaxPrivilegeLevel(d.privilege).
 		WithTimeout(d.config.CallTimeout).WithRetry(0).WithUDPProxy(fixedConnDialer{sess.conn})
 
-	open := func(ctx context.Context) (*rmcpplus.OpenSessionResponse, error) { return sess.client.OpenSession(ctx) }
-	var opened *rmcpplus.OpenSessionResponse
 	if isLastSuite {
-		opened, err = callWithResend(ctx, d, open)
+		_, err = callWithResend(ctx, d, sess.open)
 	} else {
 		callCtx, cancel := context.WithTimeout(ctx, d.config.ResendInterval)
 		defer cancel()
-		if opened, err = open(callCtx); err != nil && !isDefiniteFailure(err) {
+		if _, err = sess.open(callCtx); err != nil && !isDefiniteFailure(err) {
 			err = fmt.Errorf("%w (%w)", errSuiteIgnored, err)
 		}
 	}
 	if err != nil {
 		return nil, explainNoResponse("the login request", err)
-	}
-	negotiated := cipherSuite{
-		auth:      types.AuthAlg(opened.AuthAlg),
-		integrity: types.IntegrityAlg(opened.IntegrityAlg),
-		crypt:     types.CryptAlg(opened.CryptAlg),
-	}
-	if negotiated != sess.conn.suite {
-		return nil, fmt.Errorf("%w: the BMC responded with algorithms that do not match cipher suite %d. "+
-			"This may be a man-in-the-middle attack", fencing.ErrPermanent, suiteID)
 	}
 	challenge, err := callWithResend(ctx, d, func(ctx context.Context) (*rmcpplus.RAKPMessage2, error) {
 		return sess.client.RAKPMessage1(ctx)
@@ -183,6 +171,26 @@ func (d *Device) login(ctx context.Context, suiteID int, isLastSuite bool) (sess
 		return nil, explainNoResponse("the login request that sets the privilege level", err)
 	}
 	return sess, nil
+}
+
+// open sends the Open Session request. It returns a permanent error if the BMC accepts the request
+// with other algorithms than those of the cipher suite.
+func (s *session) open(ctx context.Context) (*rmcpplus.OpenSessionResponse, error) {
+	// The library refuses other algorithms too, but its error cannot be told from a timeout.
+	opened, err := s.client.OpenSession(ctx)
+	if opened == nil || opened.RmcpStatusCode != types.RmcpStatusCodeNoErrors {
+		return nil, err
+	}
+	negotiated := cipherSuite{
+		auth:      types.AuthAlg(opened.AuthAlg),
+		integrity: types.IntegrityAlg(opened.IntegrityAlg),
+		crypt:     types.CryptAlg(opened.CryptAlg),
+	}
+	if negotiated != s.conn.suite {
+		return nil, fmt.Errorf("%w: the BMC responded with algorithms that do not match cipher suite %d. "+
+			"This may be a man-in-the-middle attack", fencing.ErrPermanent, s.suite)
+	}
+	return opened, err
 }
 
 // callWithResend calls send, and calls it once more if no response arrives within ResendInterval.

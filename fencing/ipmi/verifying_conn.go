@@ -60,9 +60,9 @@ const (
 	maxDroppedDatagrams = 64
 )
 
-// verifyingConn is the connection between the IPMI library and the network. The library does not
-// verify responses, so a forged or replayed "off" could otherwise confirm the power-off of a
-// running machine.
+// verifyingConn is the connection between the IPMI library and the network. It verifies each
+// response independently of the library, because a forged or replayed "off" could confirm the
+// power-off of a running machine.
 //
 // A datagram reaches the library only if it is the kind of response that the latest request
 // expects. Within a session, it must also have a valid authentication code, a newer sequence number

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	gofishsystem "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/quorate/quorate/fencing"
 )
@@ -16,7 +16,7 @@ import (
 // findResetAction returns the resource whose reset action switches the machine, and the path to
 // which that action is posted. It prefers the system's own action. If that action is permanently
 // unusable and a chassis is configured, it falls back to the action of the chassis.
-func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, target string, err error) {
+func (d *Device) findResetAction(resetType schemas.ResetType) (resource, target string, err error) {
 	target, err = d.validateResetAction(d.systemPath, "ComputerSystem.Reset", d.lastSystem.resetAction, resetType)
 	if err == nil || d.config.Chassis == "" || !errors.Is(err, fencing.ErrPermanent) {
 		return d.systemPath, target, err
@@ -39,7 +39,7 @@ func (d *Device) findResetAction(resetType gofishsystem.ResetType) (resource, ta
 // Some BMCs list only the reset types that fit the current state. If such a BMC reports Off and
 // offers only ways to power on, the error is [fencing.ErrAlreadyInState].
 func (d *Device) validateResetAction(
-	resource, name string, action resetAction, resetType gofishsystem.ResetType,
+	resource, name string, action resetAction, resetType schemas.ResetType,
 ) (string, error) {
 	if action.target == "" {
 		return "", fmt.Errorf("%w: the BMC cannot control the power of %s. "+
@@ -59,7 +59,7 @@ func (d *Device) validateResetAction(
 	switch {
 	case len(allowed) == 0 || slices.Contains(allowed, string(resetType)):
 		return target, nil
-	case resetType == gofishsystem.OnResetType:
+	case resetType == schemas.OnResetType:
 		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s). The host can only be "+
 			"powered on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.lastSystem.power == "Off" && allowsOnlyPowerOn(allowed):
@@ -76,7 +76,7 @@ func (d *Device) validateResetAction(
 // findChassisResetTarget returns the path of the reset action of the configured chassis. The
 // chassis must contain the system to fence and no other, because a chassis reset would also power
 // off the other systems.
-func (d *Device) findChassisResetTarget(kind gofishsystem.ResetType) (string, error) {
+func (d *Device) findChassisResetTarget(kind schemas.ResetType) (string, error) {
 	o, err := d.fetchObject(d.config.Chassis)
 	if err != nil {
 		return "", err

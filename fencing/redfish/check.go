@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	gofishsystem "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/quorate/quorate/fencing"
 )
@@ -101,7 +101,7 @@ func (d *Device) checkUptime(ready *fencing.Readiness) {
 // checkResetActions adds an error to ready if the BMC cannot force the machine off. It adds a
 // warning if support for that is uncertain, or if the BMC cannot power the machine on again.
 func (d *Device) checkResetActions(ready *fencing.Readiness) {
-	_, _, err := d.findResetAction(gofishsystem.ForceOffResetType)
+	_, _, err := d.findResetAction(schemas.ForceOffResetType)
 	switch {
 	case errors.Is(err, fencing.ErrAlreadyInState):
 		// The machine is off, and the BMC offers only power-on in that state.
@@ -112,7 +112,7 @@ func (d *Device) checkResetActions(ready *fencing.Readiness) {
 			ready.AddWarning("the BMC lists no reset types, so it may not support a forced power-off (ForceOff). " +
 				"Fencing will try ForceOff anyway")
 		}
-		if _, _, err := d.findResetAction(gofishsystem.OnResetType); err != nil {
+		if _, _, err := d.findResetAction(schemas.OnResetType); err != nil {
 			ready.AddWarning("this BMC can power the machine off, but cannot power it on again. Cause: %s",
 				strings.ReplaceAll(err.Error(), fencing.ErrPermanent.Error()+": ", ""))
 		}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/stmcginnis/gofish"
-	"github.com/stmcginnis/gofish/common"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/quorate/quorate/fencing"
 )
@@ -173,7 +173,7 @@ func (d *Device) post(link string, payload any, etag string) (response, error) {
 // http.Response and an HTTP error status as an error, and readResponse handles both alike. It
 // returns an error only if no complete response arrived.
 func (d *Device) readResponse(resp *http.Response, err error) (response, error) {
-	var refused *common.Error
+	var refused *schemas.Error
 	if errors.As(err, &refused) && refused.HTTPReturnedStatusCode != 0 {
 		r := response{status: refused.HTTPReturnedStatusCode, errorMessage: refused.Message}
 		if len(refused.ExtendedInfos) > 0 {
@@ -189,7 +189,8 @@ func (d *Device) readResponse(resp *http.Response, err error) (response, error) 
 		r.loginRejected = isLoginRejection(r.status, r.errorText)
 		return r, nil
 	}
-	if err != nil {
+	// For the status 304, gofish returns both an error and a response that must be closed.
+	if err != nil && !errors.Is(err, schemas.ErrNotModified) {
 		return response{}, d.markIfPermanent(err)
 	}
 	defer resp.Body.Close()
@@ -229,7 +230,8 @@ func (d *Device) statusError(activity string, r response) error {
 	err := fmt.Errorf("%w (HTTP %d) when %s: %s", errUnexpectedResponse, r.status, activity, message)
 	switch r.status {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("%s failed: %w", activity, d.markIfPermanent(&common.Error{HTTPReturnedStatusCode: r.status}))
+		refusal := &schemas.Error{HTTPReturnedStatusCode: r.status}
+		return fmt.Errorf("%s failed: %w", activity, d.markIfPermanent(refusal))
 	case http.StatusMethodNotAllowed, http.StatusNotImplemented:
 		return fmt.Errorf("%w: the BMC does not implement this request. Details: %w", fencing.ErrPermanent, err)
 	default:
@@ -239,7 +241,7 @@ func (d *Device) statusError(activity string, r response) error {
 
 // httpStatusOf returns the HTTP status of a gofish error, or 0 if err has none.
 func httpStatusOf(err error) int {
-	var refused *common.Error
+	var refused *schemas.Error
 	if errors.As(err, &refused) {
 		return refused.HTTPReturnedStatusCode
 	}

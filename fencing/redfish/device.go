@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/stmcginnis/gofish"
-	gofishsystem "github.com/stmcginnis/gofish/redfish"
+	"github.com/stmcginnis/gofish/schemas"
 
 	"github.com/quorate/quorate/fencing"
 )
@@ -179,18 +179,18 @@ func (d *Device) formatIdentity(sys system) string {
 // Off sends the reset type ForceOff. It never sends a graceful shutdown, a button press or a
 // restart. [fencing.Device] describes the errors.
 func (d *Device) Off(ctx context.Context) error {
-	return d.sendReset(ctx, gofishsystem.ForceOffResetType)
+	return d.sendReset(ctx, schemas.ForceOffResetType)
 }
 
 // On sends the reset type On.
 func (d *Device) On(ctx context.Context) error {
-	return d.sendReset(ctx, gofishsystem.OnResetType)
+	return d.sendReset(ctx, schemas.OnResetType)
 }
 
 // sendReset verifies the machine and posts a reset action. It returns nil if the BMC accepted the
 // command, which does not mean that the power state has changed. An error from before the command
 // is marked as not sent.
-func (d *Device) sendReset(ctx context.Context, resetType gofishsystem.ResetType) error {
+func (d *Device) sendReset(ctx context.Context, resetType schemas.ResetType) error {
 	resource, target, err := d.prepareReset(ctx, resetType)
 	if err != nil {
 		return fencing.WrapNotSent(err)
@@ -199,7 +199,7 @@ func (d *Device) sendReset(ctx context.Context, resetType gofishsystem.ResetType
 	if err != nil {
 		return err
 	}
-	if resetType == gofishsystem.ForceOffResetType {
+	if resetType == schemas.ForceOffResetType {
 		return d.powerOffError(string(resetType), r, d.lastSystem.power == "Off")
 	}
 	return d.statusError("sending the command "+string(resetType), r)
@@ -208,7 +208,7 @@ func (d *Device) sendReset(ctx context.Context, resetType gofishsystem.ResetType
 // prepareReset verifies that the system is the configured machine and that it supports resetType.
 // It returns the resource that has the reset action, and the path to which the action is posted.
 func (d *Device) prepareReset(
-	ctx context.Context, resetType gofishsystem.ResetType,
+	ctx context.Context, resetType schemas.ResetType,
 ) (resource, target string, err error) {
 	if err := d.ensureConnected(ctx); err != nil {
 		return "", "", err

@@ -31,8 +31,8 @@ var (
 const maxRedirects = 3
 
 // transport is the http.RoundTripper of one device. It sends requests only to the configured
-// origin, and gives each request a context and a timeout. That is necessary because gofish v0.20.0
-// fixes its context when it connects, and has no deadlines of its own.
+// origin, and gives each request a context and a timeout. That is necessary because gofish uses one
+// context for all requests of a client, and has no deadlines of its own.
 type transport struct {
 	base    *http.Transport
 	origin  *url.URL

@@ -2,7 +2,7 @@
 // here, so that no other build has to load them. image/rpi.sh brings them.
 module github.com/quorate/quorate/image/rpi
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/gokrazy/firmware v0.0.0-20260916135839-f966a2e0e4b0

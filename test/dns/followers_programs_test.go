@@ -261,7 +261,7 @@ const coreDNSVersion = "1.15.0"
 // the binary. Debian has no package for CoreDNS.
 func buildCoreDNS(t *testing.T) string {
 	dir := t.TempDir()
-	lab.WriteFile(t, dir, "go.mod", "module dns\ngo 1.26\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
+	lab.WriteFile(t, dir, "go.mod", "module dns\ngo 1.27\nrequire github.com/coredns/coredns v"+coreDNSVersion+"\n")
 	lab.WriteFile(t, dir, "main.go", strings.ReplaceAll(`package main
 import ("@/coremain"; _ "@/plugin/bind"; _ "@/plugin/cache"; _ "@/plugin/forward")
 func main() { coremain.Run() }`, "@", "github.com/coredns/coredns"))

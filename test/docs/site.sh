@@ -5,8 +5,7 @@ set -eu
 cd "$(dirname "$0")/../.."
 
 packages="mkdocs mkdocs-material codespell"
-# Debian's Node.js would conflict with one from another source.
-command -v node >/dev/null || packages="$packages nodejs"
+test/require-node.sh
 missing=""
 for package in $packages; do
 	dpkg-query -W -f '${Status}\n' "$package" 2>/dev/null | grep -qx 'install ok installed' || missing="$missing $package"

@@ -89,7 +89,9 @@ func (a *API) registerOpenAPIRoutes() {
 // the table of operations, in the given version of OpenAPI.
 func (a *API) buildOpenAPIDocument(generated *huma.OpenAPI, version string) object {
 	notes, doc := readAnnotations(), toJSONObject(generated)
-	schemas := objectAt(doc, "components", "schemas")
+	// The framework omits the schemas to which nothing refers, such as that of the events in a stream.
+	schemas := toJSONObject(generated.Components.Schemas)
+	objectAt(doc, "components")["schemas"] = schemas
 	notes.requestSchemas = reachableSchemas(doc, "requestBody")
 	notes.completeSchemas(schemas, generated.Components.Schemas)
 	mergePatch(doc, toJSONObject(notes.Document))

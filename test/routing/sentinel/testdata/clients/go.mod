@@ -1,7 +1,7 @@
 // The Sentinel clients of the tests. They stay out of the module of the witnesses.
 module clients
 
-go 1.26.0
+go 1.27.0
 
 require github.com/redis/go-redis/v9 v9.24.1
 
