@@ -5,9 +5,10 @@ package hw
 import "time"
 
 func (Root) openWatchdog(Watchdog, time.Duration) (*ArmedWatchdog, error) { return nil, ErrNoWatchdog }
-func (Root) requestLine(string, int) (requestedLine, error)               { return nil, ErrNoGPIOLine }
-func readKernelClock() (bool, time.Duration)                              { return false, 0 }
-func (Root) findDisk(string) *Disk                                        { return nil }
+
+func (Root) requestLine(string, int) (requestedLine, error) { return nil, ErrNoGPIOLine }
+func readKernelClock() (bool, time.Duration)                { return false, 0 }
+func (Root) findDisk(string) *Disk                          { return nil }
 
 // DiskSpace always returns false on systems other than Linux.
 func DiskSpace(string) (free, all uint64, ok bool) { return 0, 0, false }

@@ -3,7 +3,6 @@ package simulated
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -17,6 +16,7 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"uuid"
 )
 
 // These are the PowerState values that a system reports (DSP0268).
@@ -145,7 +145,7 @@ func (b *BMC) addSystems() error {
 		}
 		s.Power = cmp.Or(s.Power, On)
 		if s.UUID == "" {
-			s.UUID = randomUUID()
+			s.UUID = uuid.NewV4().String()
 		}
 		if s.AllowableValues == nil {
 			s.AllowableValues = []string{On, "ForceOff"}
@@ -218,13 +218,4 @@ func (b *BMC) CertificatePEM() []byte {
 // Certificate returns the BMC's parsed certificate.
 func (b *BMC) Certificate() (*x509.Certificate, error) {
 	return x509.ParseCertificate(b.cert.Certificate[0])
-}
-
-// randomUUID returns a random version 4 UUID.
-func randomUUID() string {
-	var u [16]byte
-	_, _ = rand.Read(u[:])  // crypto/rand never fails.
-	u[6] = u[6]&0x0f | 0x40 // Set the version.
-	u[8] = u[8]&0x3f | 0x80 // Set the variant.
-	return fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:])
 }

@@ -36,6 +36,7 @@ func (b *fakeMachine) currentNetwork() (*settings.Settings, netip.Addr) {
 }
 func (b *fakeMachine) checkAddressesFree(context.Context, *settings.Settings) error { return nil }
 func (b *fakeMachine) verifySettings(context.Context, *settings.Settings) error     { return b.verifyErr }
+
 func (b *fakeMachine) applySettings(s *settings.Settings, address netip.Addr) {
 	b.address = address
 	b.calls = append(b.calls, fmt.Sprint(address, s.Gateway))

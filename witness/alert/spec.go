@@ -41,8 +41,10 @@ func (p Policy) IsZero() bool {
 	return noURLs && noDurations && noRules
 }
 
-func (p *Policy) resolveAfter() time.Duration  { return durationOrDefault(p.ResolveAfter, time.Minute) }
-func (p *Policy) flapWindow() time.Duration    { return durationOrDefault(p.FlapWindow, 2*time.Hour) }
+func (p *Policy) resolveAfter() time.Duration { return durationOrDefault(p.ResolveAfter, time.Minute) }
+
+func (p *Policy) flapWindow() time.Duration { return durationOrDefault(p.FlapWindow, 2*time.Hour) }
+
 func (p *Policy) escalateAfter() time.Duration { return durationOrDefault(p.EscalateAfter, time.Hour) }
 
 // durationOrDefault returns d, or fallback if d is zero. The result is at most [entry.Forever].

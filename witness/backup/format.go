@@ -138,7 +138,7 @@ func encryptContent(content *Content, state []byte, recipients []string) ([]byte
 	}
 	var to []age.Recipient
 	for _, text := range recipients {
-		r, err := age.ParseX25519Recipient(text)
+		r, err := age.ParseX25519Recipient(text) //nolint:staticcheck // GenerateKey gives the reason.
 		if err != nil {
 			return nil, fmt.Errorf("%q in `backup.recipients` is not a valid public key: %w", text, err)
 		}

@@ -10,7 +10,8 @@ import (
 // that starts with comment. It decrypts backups, and must be stored securely. The result public
 // belongs in the setting backup.recipients.
 func GenerateKey(comment string) (private, public string, err error) {
-	id, err := age.GenerateX25519Identity()
+	// Post-quantum keys need age 1.3 or later, and Debian 12 has age 1.1.
+	id, err := age.GenerateX25519Identity() //nolint:staticcheck // See above.
 	if err != nil {
 		return "", "", err
 	}

@@ -270,6 +270,7 @@ func (c *Checker) newPostgresProbe(s *settingsParser) probe {
 func (c *Checker) newMariaDBProbe(s *settingsParser) probe {
 	return newDatabaseProbe(c, s, mariadb.Open)
 }
+
 func (c *Checker) newRedisProbe(s *settingsParser) probe { return newDatabaseProbe(c, s, redis.Open) }
 
 // database is an endpoint driver that can test a commit.

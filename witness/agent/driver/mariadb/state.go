@@ -132,7 +132,8 @@ func (st serverState) receivedPosition() api.Position {
 	return mergePositions(st.appliedPosition(), parsePosition(st.slaveStatus["Gtid_IO_Pos"]))
 }
 
-func (st serverState) isIOThreadRunning() bool  { return st.slaveStatus["Slave_IO_Running"] == "Yes" }
+func (st serverState) isIOThreadRunning() bool { return st.slaveStatus["Slave_IO_Running"] == "Yes" }
+
 func (st serverState) isSQLThreadRunning() bool { return st.slaveStatus["Slave_SQL_Running"] == "Yes" }
 func (st serverState) usesGTID() bool           { return st.slaveStatus["Using_Gtid"] != "No" }
 func (st serverState) isDelayed() bool          { return cmp.Or(st.slaveStatus["SQL_Delay"], "0") != "0" }

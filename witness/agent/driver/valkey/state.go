@@ -177,7 +177,8 @@ func (st serverState) isSyncing() bool { return st.info["master_sync_in_progress
 
 // isParked reports whether the server is a replica of port 0, at which nothing can listen. A parked
 // server neither accepts writes nor replicates.
-func (st serverState) isParked() bool   { return !st.isPrimary() && st.info["master_port"] == "0" }
+func (st serverState) isParked() bool { return !st.isPrimary() && st.info["master_port"] == "0" }
+
 func (st serverState) isWritable() bool { return st.isPrimary() || st.info["slave_read_only"] == "0" }
 
 // hasBacklog reports whether the offset grows with the writes. It does not before the first replica

@@ -317,6 +317,7 @@ func (c *Core) logInfo(f string, a ...any) { c.addAction(LogMessage{Text: fmt.Sp
 func (c *Core) logWarning(f string, a ...any) {
 	c.addAction(LogMessage{Text: fmt.Sprintf(f, a...), Warning: true})
 }
+
 func (c *Core) linkByID(id int) *link { return c.findLink(func(l *link) bool { return l.id == id }) }
 
 // liveLink returns the link that has the session, or nil.
