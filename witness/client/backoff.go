@@ -2,10 +2,8 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/http/httptrace"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -25,8 +23,6 @@ const (
 	// for too long.
 	unresponsiveFactor = 2
 )
-
-var errCallPending = errors.New("the witness has not responded to the previous call yet")
 
 // Backoff sets the delays of [Client.DoHedgedWithBackoff].
 type Backoff struct {
@@ -48,21 +44,14 @@ type slowResponse struct {
 	receivedAt time.Time
 }
 
-// attempt is the state of one call to one witness.
-type attempt struct {
-	began                      time.Time
-	hasNewConnection, hasEnded atomic.Bool
-}
-
 // DoHedgedWithBackoff is like [Client.DoHedged], for requests that many clients send regularly, such
 // as lease renewals. It differs as follows, so that overloaded witnesses can catch up:
 //
 //   - While the witnesses report an overload, it waits longer before it calls the next one.
-//   - While they do, a request that has been sent is not canceled, even if ctx ends. That would
-//     close its connection, and a new TLS handshake costs a witness more than the request does.
-//   - It waits longer before it repeats a call to a witness that has accepted a new connection for
-//     that call. The network was working then, and another connection would not be served sooner.
-//     This rule needs no report, because the first responses of a sudden overload come late.
+//   - A request that has been sent is not canceled, even if ctx ends. That would close its
+//     connection, and a new TLS handshake costs a witness more than the request does.
+//   - It waits for [Backoff.MaxExtraWait] before it opens another connection to a witness that has
+//     accepted one and has not responded since.
 //
 // Severely overloaded witnesses accept connections, but send no response and thus no report. Once
 // calls have failed in that way for [Backoff.Deadline], each witness gets twice [Backoff.MaxExtraWait].
@@ -70,20 +59,17 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began, urls, responses := time.Now(), c.urls.Load(), c.responses.Load()
-	var attempts sync.Map // It maps each witness to its last *attempt.
+	hasResponse := func() bool { return c.responses.Load() != responses }
+	var attempts atomic.Int64
 	var hasConnected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { hasConnected.Store(true) }})
 	call := func(witness string) ([]byte, error) {
-		if last, ok := attempts.Load(witness); ok && !c.prepareRepeat(last.(*attempt), backoff) {
-			return nil, errCallPending
+		isFirstRepeat := attempts.Add(1) == int64(len(*urls)+1)
+		if isNetworkSilent := !hasConnected.Load() && !hasResponse(); isFirstRepeat && isNetworkSilent {
+			// All connections break silently together if a firewall or a NAT gateway loses its state.
+			c.http.CloseIdleConnections()
 		}
-		current := &attempt{began: time.Now()}
-		attempts.Store(witness, current)
-		defer current.hasEnded.Store(true)
-		trace := &httptrace.ClientTrace{TLSHandshakeStart: func() {
-			current.hasNewConnection.Store(true)
-			hasConnected.Store(true)
-		}}
-		return c.callAndKeepConnection(httptrace.WithClientTrace(ctx, trace), witness, r)
+		return c.callAndKeepConnection(ctx, witness, r, backoff)
 	}
 	body, err := c.hedgeWithDelays(call, func(pending int) time.Duration {
 		usual := c.hedgeDelay + min(backoff.Work<<(pending-1), attemptTimeout)
@@ -92,7 +78,7 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 		}
 		return max(usual, min(c.overloadDelay(), backoff.MaxExtraWait-time.Since(began)))
 	})
-	if hasResponse := c.responses.Load() != responses; hasConnected.Load() && !hasResponse {
+	if hasConnected.Load() && !hasResponse() {
 		c.unresponsiveSince.CompareAndSwap(nil, &began)
 	} else {
 		c.unresponsiveSince.Store(nil)
@@ -104,23 +90,11 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 	return body, err
 }
 
-// prepareRepeat reports whether a witness may be called again after the given attempt. If that
-// attempt is still pending, it makes sure that the next one uses a new connection.
-func (c *Client) prepareRepeat(last *attempt, backoff Backoff) bool {
-	if last.hasEnded.Load() {
-		return true
-	}
-	if last.hasNewConnection.Load() && time.Since(last.began) < backoff.MaxExtraWait {
-		return false
-	}
-	// All connections break silently together if a firewall or a NAT gateway loses its state.
-	c.http.CloseIdleConnections()
-	return true
-}
-
-// callAndKeepConnection is like callWitness, and also returns as soon as ctx ends. However, during an
-// overload, a request that has a connection by then continues in the background.
-func (c *Client) callAndKeepConnection(ctx context.Context, witness string, r Request) ([]byte, error) {
+// callAndKeepConnection is like callWitness, and also returns as soon as ctx ends. However, a request
+// that has a connection by then continues in the background.
+func (c *Client) callAndKeepConnection(
+	ctx context.Context, witness string, r Request, backoff Backoff,
+) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -133,14 +107,17 @@ func (c *Client) callAndKeepConnection(ctx context.Context, witness string, r Re
 	go func() {
 		defer close(done)
 		defer cancel()
-		body, err = c.callWitness(requestCtx, witness, r, 0)
+		body, err = c.callWitness(c.pacer.pace(requestCtx, witness, backoff.MaxExtraWait), witness, r, 0)
 	}()
 	select {
 	case <-done:
 		return body, err
 	case <-ctx.Done():
 	}
-	if !hasConnection.Load() || !c.seemsOverloaded() {
+	// If the connections that are kept break silently, a later request notices that only after it has
+	// called every witness. A caller without the time for that closes them.
+	hasTimeForRound := backoff.MaxExtraWait >= c.hedgeDelay*time.Duration(len(*c.urls.Load()))
+	if !hasConnection.Load() || !hasTimeForRound {
 		cancel()
 	}
 	return nil, context.Cause(ctx)

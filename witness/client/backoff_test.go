@@ -49,8 +49,9 @@ func (w *slowWitness) ServeHTTP(res http.ResponseWriter, r *http.Request) {
 
 // slowWitnesses are three witnesses and a client that calls them like an agent.
 type slowWitnesses struct {
-	all    [3]slowWitness
-	client *client.Client
+	all     [3]slowWitness
+	client  *client.Client
+	backoff client.Backoff
 	// generation is incremented to break all connections silently.
 	generation atomic.Int32
 	// resetsConnections makes all witnesses close a connection when they receive a request on it.
@@ -74,7 +75,7 @@ func (c breakableConn) Write(p []byte) (int, error) {
 // witness, and none to the others.
 func withSlowWitnesses(t *testing.T, test func(*testing.T, *slowWitnesses)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := new(slowWitnesses)
+		w := &slowWitnesses{backoff: client.Backoff{MaxExtraWait: maxExtraWait, Deadline: callTimeout}}
 		var urls []string
 		dialers := map[string]func(context.Context) (net.Conn, error){}
 		opts := client.Options{HedgeDelay: hedgeDelay, RetryInterval: 2 * hedgeDelay, KeepAlive: true}
@@ -121,10 +122,6 @@ func (w *slowWitnesses) set(delay time.Duration, isOverloaded bool) {
 // fail makes the witness with the given index stop responding.
 func (w *slowWitnesses) fail(index int) { w.all[index].delay.Store(int64(time.Hour)) }
 
-func newBackoff(work time.Duration) client.Backoff {
-	return client.Backoff{Work: work, MaxExtraWait: maxExtraWait, Deadline: callTimeout}
-}
-
 // callResult describes the cost of one call of the client.
 type callResult struct {
 	took                  time.Duration
@@ -135,9 +132,10 @@ type callResult struct {
 // call makes one call, and waits for the requests that continue in the background.
 func (w *slowWitnesses) call(work time.Duration) (result callResult) {
 	began := time.Now()
+	w.backoff.Work = work
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()
-	_, err := w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, newBackoff(work))
+	_, err := w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, w.backoff)
 	result.took, result.hasFailed = time.Since(began), err != nil
 	time.Sleep(7 * time.Second)
 	for i := range w.all {
@@ -207,12 +205,13 @@ func TestFailedWitnessIsNotCalledFirstAgain(t *testing.T) {
 	})
 }
 
-// Each new connection costs the witness a TLS handshake. Without an overload, the connection of a
-// slow request is closed, because it may be broken.
+// Each new connection costs the witness a TLS handshake. A caller with little time still closes the
+// connections of slow requests, because it could not afford to find them broken.
 func TestSlowerRequestsKeepTheirConnections(t *testing.T) {
-	for isOverloaded, want := range map[bool]int32{true: 0, false: 1} {
+	for extraWait, want := range map[time.Duration]int32{maxExtraWait: 0, 2 * hedgeDelay: 1} {
 		withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
-			w.set(300*time.Millisecond, isOverloaded)
+			w.backoff.MaxExtraWait = extraWait
+			w.set(300*time.Millisecond, false)
 			w.call(0)
 			w.fail(0)
 			w.all[1].delay.Store(0)
@@ -221,15 +220,49 @@ func TestSlowerRequestsKeepTheirConnections(t *testing.T) {
 	}
 }
 
-func TestRepeatedRequests(t *testing.T) {
+func TestKeptConnectionsBreakTogether(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
-		// Only the first witness gets a second request, because its old connection may have broken.
+		w.set(4*time.Second, false)
+		for range 3 {
+			w.call(0)
+		}
+		w.set(0, false)
+		w.generation.Add(1)
+		must.Equal(t, w.call(0).took, 4*hedgeDelay, "as the time until the first repeated request succeeded")
+	})
+}
+
+// Only the first witness gets a second request, because its old connection may have broken.
+func TestRequestOnNewConnectionIsNotRepeatedSoon(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(1900*time.Millisecond, false)
 		must.Equal(t, w.call(0), callResult{took: 1900 * time.Millisecond, requests: 4, connections: 3})
-		// New connections can break too, so all requests are repeated after the extra wait.
+	})
+}
+
+// New connections can break too, so the request is repeated after the extra wait.
+func TestRequestOnNewConnectionIsRepeatedLater(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(time.Hour, false)
 		time.AfterFunc(time.Second, func() { w.set(0, false) })
-		must.Equal(t, w.call(0).took, maxExtraWait+2*hedgeDelay, "as the time until a repeated request succeeded")
+		must.Equal(t, w.call(0).took, hedgeDelay+maxExtraWait, "as the time until a repeated request succeeded")
+	})
+}
+
+// An agent with many leases makes several calls at once. They share the limit on new connections.
+func TestConcurrentCallsOpenFewConnections(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.set(time.Hour, false)
+		ctx, cancel := context.WithTimeout(t.Context(), maxExtraWait)
+		defer cancel()
+		for range 20 {
+			go func() { _, _ = w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, w.backoff) }()
+			time.Sleep(50 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+		for i := range w.all {
+			must.Equal(t, w.all[i].connections.Load(), 1, "as the number of new connections to witness", i)
+		}
 	})
 }
 
@@ -237,7 +270,7 @@ func TestRepeatedRequests(t *testing.T) {
 func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(time.Hour, false)
-		must.Equal(t, w.call(0).requests, 7, "as the number of requests in the first call")
+		must.Equal(t, w.call(0).requests, 10, "as the number of requests in the first call")
 		must.Equal(t, w.call(0).requests, 2, "as the number of requests in the second call")
 		w.set(0, false)
 		w.fail(2) // The two timeouts have moved this witness to the front.
@@ -248,19 +281,19 @@ func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
 	})
 }
 
-// After a call that fails quickly, the primary still has time, which a longer wait would use up.
-func TestQuickFailureDoesNotLengthenTheWait(t *testing.T) {
+// After a call that fails quickly, the primary still has time. The limit on the extra wait still applies.
+func TestExtraWaitIsLimitedAfterQuickFailure(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.resetsConnections.Store(true)
 		ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
 		defer cancel()
 		request := client.Request{Method: "POST", Path: "/"}
-		if _, err := w.client.DoHedgedWithBackoff(ctx, request, newBackoff(0)); err == nil {
+		if _, err := w.client.DoHedgedWithBackoff(ctx, request, w.backoff); err == nil {
 			t.Fatal("the call succeeded")
 		}
 		w.resetsConnections.Store(false)
 		w.fail(0)
-		must.Equal(t, w.call(0).took, hedgeDelay, "as the time until the second witness responded")
+		must.Equal(t, w.call(0).took, maxExtraWait, "as the time until the second witness responded")
 	})
 }
 

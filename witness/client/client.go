@@ -64,6 +64,7 @@ type Client struct {
 	hedgeDelay    time.Duration // See Options.HedgeDelay.
 	retryInterval time.Duration // See Options.RetryInterval.
 
+	pacer connectionPacer
 	// slowestResponse is nil unless the last response has reported an overload.
 	slowestResponse atomic.Pointer[slowResponse]
 	responses       atomic.Uint64 // responses counts the responses, except those to long polls.
@@ -77,6 +78,7 @@ type Client struct {
 func New(urls []string, id Identity, opts Options) (*Client, error) {
 	var errs []error
 	c := &Client{hedgeDelay: opts.HedgeDelay, retryInterval: opts.RetryInterval, token: id.Token}
+	c.pacer.unansweredSince = map[string]time.Time{}
 	config := cmp.Or(opts.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()
@@ -124,10 +126,10 @@ func New(urls []string, id Identity, opts Options) (*Client, error) {
 	if opts.Dial == nil {
 		opts.Dial = (&net.Dialer{Timeout: handshakeTimeout}).DialContext
 	}
-	// The transport uses HTTP/1.1, which closes the connection of a canceled request, so a dead
-	// connection is not used again.
+	// The transport uses HTTP/1.1, which closes the connection of a request that is canceled or
+	// times out, so a dead connection is not used again.
 	c.http = &http.Client{Transport: &http.Transport{
-		DialContext:         opts.Dial,
+		DialContext:         dialInTurn(opts.Dial),
 		Proxy:               opts.Proxy,
 		TLSHandshakeTimeout: handshakeTimeout,
 		TLSClientConfig:     config,
