@@ -29,9 +29,10 @@ type Backoff struct {
 	// Work is the time that a witness may need to process the request. It is added to
 	// [Options.HedgeDelay], and doubles with each pending call.
 	Work time.Duration
-	// MaxExtraWait limits how much later a request reaches a witness than it would without an
-	// overload. A slow witness may have failed, so the rest of the caller's time must be enough for
-	// another witness to respond.
+	// MaxExtraWait limits how much later a request reaches a working witness because of Work, of an
+	// overload, or of the limit on new connections. A slow witness may have failed, so the rest of
+	// the caller's time must be enough for another witness to respond. With 0, only Work delays the
+	// request.
 	MaxExtraWait time.Duration
 	// Deadline is the time within which the caller needs a response, including all retries. After
 	// that time, MaxExtraWait may be exceeded.
@@ -50,16 +51,25 @@ type slowResponse struct {
 //   - While the witnesses report an overload, it waits longer before it calls the next one.
 //   - A request that has been sent is not canceled, even if ctx ends. That would close its
 //     connection, and a new TLS handshake costs a witness more than the request does.
-//   - It waits for [Backoff.MaxExtraWait] before it opens another connection to a witness that has
-//     accepted one and has not responded since.
+//   - While a request waits on a new connection, no other connection to that witness is opened for
+//     up to [Backoff.MaxExtraWait].
+//
+// The last two rules can cost a round of calls if the connections break silently. They apply only if
+// [Backoff.MaxExtraWait] is at least twice [Options.HedgeDelay] for each witness.
 //
 // Severely overloaded witnesses accept connections, but send no response and thus no report. Once
 // calls have failed in that way for [Backoff.Deadline], each witness gets twice [Backoff.MaxExtraWait].
+//
+// If ctx ends before a response arrives, the next call starts at another witness.
 func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Backoff) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began, urls, responses := time.Now(), c.urls.Load(), c.responses.Load()
 	hasResponse := func() bool { return c.responses.Load() != responses }
+	since := c.unresponsiveSince.Load()
+	isPastDeadline := since != nil && began.Sub(*since) >= backoff.Deadline
+	savesConnections := backoff.MaxExtraWait >= 2*c.hedgeDelay*time.Duration(len(*urls))
+
 	var attempts atomic.Int64
 	var hasConnected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { hasConnected.Store(true) }})
@@ -69,21 +79,35 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 			// All connections break silently together if a firewall or a NAT gateway loses its state.
 			c.http.CloseIdleConnections()
 		}
-		return c.callAndKeepConnection(ctx, witness, r, backoff)
+		if !savesConnections {
+			return c.callWitness(ctx, witness, r, 0)
+		}
+		paced := &pacedRequest{pacer: c.pacers[witness], interval: backoff.MaxExtraWait}
+		body, err := c.callAndKeepConnection(ctx, witness, r, paced)
+		// A connection that has failed says nothing about the next one, and the caller may still be in time.
+		if hasFailed := err != nil && ctx.Err() == nil; hasFailed && !isPastDeadline {
+			paced.unblockOthers()
+		}
+		return body, err
 	}
 	body, err := c.hedgeWithDelays(call, func(pending int) time.Duration {
-		usual := c.hedgeDelay + min(backoff.Work<<(pending-1), attemptTimeout)
-		if since := c.unresponsiveSince.Load(); since != nil && began.Sub(*since) >= backoff.Deadline {
-			return max(usual, unresponsiveFactor*backoff.MaxExtraWait)
+		remaining := max(backoff.MaxExtraWait-time.Since(began), 0)
+		work := min(backoff.Work<<(pending-1), attemptTimeout)
+		// Until a majority has been called, all pending calls may have gone to failed witnesses.
+		if mayAllHaveFailed := pending <= len(*urls)/2; mayAllHaveFailed && backoff.MaxExtraWait > 0 {
+			work = min(work, remaining)
 		}
-		return max(usual, min(c.overloadDelay(), backoff.MaxExtraWait-time.Since(began)))
+		if isPastDeadline && !hasResponse() {
+			return max(c.hedgeDelay+work, unresponsiveFactor*backoff.MaxExtraWait)
+		}
+		return max(c.hedgeDelay+work, min(c.overloadDelay(), remaining))
 	})
 	if hasConnected.Load() && !hasResponse() {
 		c.unresponsiveSince.CompareAndSwap(nil, &began)
 	} else {
 		c.unresponsiveSince.Store(nil)
 	}
-	if hasTimedOut := err != nil && ctx.Err() != nil; hasTimedOut && c.seemsOverloaded() {
+	if hasTimedOut := err != nil && ctx.Err() != nil; hasTimedOut {
 		// The first witness may have failed. The next request must not spend its time there again.
 		c.urls.CompareAndSwap(urls, new(slices.Concat((*urls)[1:], (*urls)[:1])))
 	}
@@ -93,31 +117,27 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 // callAndKeepConnection is like callWitness, and also returns as soon as ctx ends. However, a request
 // that has a connection by then continues in the background.
 func (c *Client) callAndKeepConnection(
-	ctx context.Context, witness string, r Request, backoff Backoff,
+	ctx context.Context, witness string, r Request, paced *pacedRequest,
 ) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
-	var hasConnection atomic.Bool
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { hasConnection.Store(true) }}
-	requestCtx, cancel := context.WithCancel(httptrace.WithClientTrace(context.WithoutCancel(ctx), trace))
+	requestCtx, cancel := context.WithCancel(paced.attach(context.WithoutCancel(ctx)))
 	var body []byte
 	var err error
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		defer cancel()
-		body, err = c.callWitness(c.pacer.pace(requestCtx, witness, backoff.MaxExtraWait), witness, r, 0)
+		defer paced.hasEnded.Store(true)
+		body, err = c.callWitness(requestCtx, witness, r, 0)
 	}()
 	select {
 	case <-done:
 		return body, err
 	case <-ctx.Done():
 	}
-	// If the connections that are kept break silently, a later request notices that only after it has
-	// called every witness. A caller without the time for that closes them.
-	hasTimeForRound := backoff.MaxExtraWait >= c.hedgeDelay*time.Duration(len(*c.urls.Load()))
-	if !hasConnection.Load() || !hasTimeForRound {
+	if !paced.hasConnection.Load() {
 		cancel()
 	}
 	return nil, context.Cause(ctx)
@@ -134,11 +154,6 @@ func (c *Client) recordResponseTime(took time.Duration, isOverloaded bool) {
 	} else if overloadFactor*took >= c.overloadDelay() {
 		c.slowestResponse.Store(&slowResponse{took, time.Now()})
 	}
-}
-
-// seemsOverloaded reports whether the witnesses have recently reported an overload or been unresponsive.
-func (c *Client) seemsOverloaded() bool {
-	return c.overloadDelay() > 0 || c.unresponsiveSince.Load() != nil
 }
 
 // overloadDelay returns how long overloaded witnesses should get for a response. It is 0 unless the

@@ -208,7 +208,7 @@ func TestFailedWitnessIsNotCalledFirstAgain(t *testing.T) {
 // Each new connection costs the witness a TLS handshake. A caller with little time still closes the
 // connections of slow requests, because it could not afford to find them broken.
 func TestSlowerRequestsKeepTheirConnections(t *testing.T) {
-	for extraWait, want := range map[time.Duration]int32{maxExtraWait: 0, 2 * hedgeDelay: 1} {
+	for extraWait, want := range map[time.Duration]int32{maxExtraWait: 0, 5 * hedgeDelay: 1} {
 		withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 			w.backoff.MaxExtraWait = extraWait
 			w.set(300*time.Millisecond, false)
@@ -281,8 +281,8 @@ func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
 	})
 }
 
-// After a call that fails quickly, the primary still has time. The limit on the extra wait still applies.
-func TestExtraWaitIsLimitedAfterQuickFailure(t *testing.T) {
+// After a call that fails quickly, the primary still has time, which a longer wait would use up.
+func TestQuickFailureDoesNotLengthenTheWait(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.resetsConnections.Store(true)
 		ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
@@ -293,7 +293,7 @@ func TestExtraWaitIsLimitedAfterQuickFailure(t *testing.T) {
 		}
 		w.resetsConnections.Store(false)
 		w.fail(0)
-		must.Equal(t, w.call(0).took, maxExtraWait, "as the time until the second witness responded")
+		must.Equal(t, w.call(0).took, hedgeDelay, "as the time until the second witness responded")
 	})
 }
 
@@ -323,5 +323,19 @@ func TestHeavyRequestsBackOff(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(3*time.Second, false)
 		must.Equal(t, w.call(time.Second).requests, 2, "as the number of requests")
+	})
+}
+
+func TestHeavyRequestGetsPastFailedWitness(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.fail(0)
+		must.Equal(t, w.call(time.Minute).took, hedgeDelay+maxExtraWait, "as the time until another witness responded")
+	})
+	// Before an agent knows its TTL, the wait has no limit, but the next call starts elsewhere.
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.backoff = client.Backoff{}
+		w.fail(0)
+		must.Equal(t, w.call(time.Minute).hasFailed, true, "as the failure of the first call")
+		must.Equal(t, w.call(time.Minute).hasFailed, false, "as the failure of the second call")
 	})
 }

@@ -64,7 +64,7 @@ type Client struct {
 	hedgeDelay    time.Duration // See Options.HedgeDelay.
 	retryInterval time.Duration // See Options.RetryInterval.
 
-	pacer connectionPacer
+	pacers map[string]*connectionPacer // pacers has an entry for each URL, and does not change.
 	// slowestResponse is nil unless the last response has reported an overload.
 	slowestResponse atomic.Pointer[slowResponse]
 	responses       atomic.Uint64 // responses counts the responses, except those to long polls.
@@ -78,7 +78,6 @@ type Client struct {
 func New(urls []string, id Identity, opts Options) (*Client, error) {
 	var errs []error
 	c := &Client{hedgeDelay: opts.HedgeDelay, retryInterval: opts.RetryInterval, token: id.Token}
-	c.pacer.unansweredSince = map[string]time.Time{}
 	config := cmp.Or(opts.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()
@@ -123,6 +122,10 @@ func New(urls []string, id Identity, opts Options) (*Client, error) {
 		baseURLs = append(baseURLs, strings.TrimSuffix(u, "/"))
 	}
 	c.urls.Store(&baseURLs)
+	c.pacers = map[string]*connectionPacer{}
+	for _, u := range baseURLs {
+		c.pacers[u] = new(connectionPacer)
+	}
 	if opts.Dial == nil {
 		opts.Dial = (&net.Dialer{Timeout: handshakeTimeout}).DialContext
 	}

@@ -2,81 +2,113 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
+	"errors"
 	"net"
 	"net/http/httptrace"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // pacingPollInterval is how often a request checks whether it may open a connection.
 const pacingPollInterval = 20 * time.Millisecond
 
+var errDialNotNeeded = errors.New("the request no longer needs a new connection")
+
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// connectionPacer limits how often a client opens a connection to a witness that has accepted one,
-// but has not responded on it. The network was working then, and another connection would not be
-// served sooner. It would cost both sides a TLS handshake, and a witness with too many handshakes
-// completes none of them.
+// connectionPacer limits how often a client opens a connection to one witness while a request is
+// waiting on the previous one. The network was working when the witness accepted that connection,
+// so another one would not be served sooner. It would cost both sides a TLS handshake, and a witness
+// with too many handshakes completes none of them.
 type connectionPacer struct {
-	mu sync.Mutex
-	// unansweredSince has the time of the last such connection to each witness, by URL.
-	unansweredSince map[string]time.Time
+	mu           sync.Mutex
+	blockedUntil time.Time
 }
 
-// dialTurnKey is the context key of the function that waits until a request may open a connection.
-type dialTurnKey struct{}
+// blockFor prevents new connections for the given time. With 0, it allows them at once.
+func (p *connectionPacer) blockFor(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.blockedUntil = time.Now().Add(d)
+}
 
-// dialInTurn returns a function that is like dial, but obeys [connectionPacer.pace].
+// tryBlockFor reports whether a connection may be opened now. If so, it prevents further ones for the
+// given time.
+func (p *connectionPacer) tryBlockFor(d time.Duration) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if time.Now().Before(p.blockedUntil) {
+		return false
+	}
+	p.blockedUntil = time.Now().Add(d)
+	return true
+}
+
+// pacedRequest is one request that obeys the pacer of its witness.
+type pacedRequest struct {
+	pacer    *connectionPacer
+	interval time.Duration // interval is how long a new connection blocks further ones at most.
+
+	hasConnection, hasBlockedOthers, hasEnded atomic.Bool
+}
+
+// pacedRequestKey is the context key of a *pacedRequest.
+type pacedRequestKey struct{}
+
+// attach returns the context with which the request must be sent.
+func (r *pacedRequest) attach(ctx context.Context) context.Context {
+	return httptrace.WithClientTrace(context.WithValue(ctx, pacedRequestKey{}, r), &httptrace.ClientTrace{
+		TLSHandshakeStart: func() {
+			r.hasBlockedOthers.Store(true)
+			r.pacer.blockFor(r.interval)
+		},
+		TLSHandshakeDone: func(_ tls.ConnectionState, err error) {
+			// The transport completes a handshake even if the request no longer needs it.
+			if isUnused := r.hasEnded.Load() || r.hasConnection.Load(); isUnused && err == nil {
+				r.pacer.blockFor(0)
+			}
+		},
+		GotConn:              func(httptrace.GotConnInfo) { r.hasConnection.Store(true) },
+		GotFirstResponseByte: func() { r.pacer.blockFor(0) },
+	})
+}
+
+// unblockOthers allows new connections to the witness at once, if this request has prevented them.
+func (r *pacedRequest) unblockOthers() {
+	if r.hasBlockedOthers.Load() {
+		r.pacer.blockFor(0)
+	}
+}
+
+// waitForTurn waits until the request may open a connection. Meanwhile, the transport can give the
+// request a connection that has become idle.
+func (r *pacedRequest) waitForTurn() error {
+	if r.pacer.tryBlockFor(0) {
+		return nil
+	}
+	for {
+		time.Sleep(pacingPollInterval)
+		if r.hasEnded.Load() || r.hasConnection.Load() {
+			return errDialNotNeeded
+		}
+		// Other requests may be waiting too, and only one of them gets this turn.
+		if r.pacer.tryBlockFor(r.interval) {
+			r.hasBlockedOthers.Store(true)
+			return nil
+		}
+	}
+}
+
+// dialInTurn returns a function that is like dial, but makes a [pacedRequest] wait for its turn.
 func dialInTurn(dial dialFunc) dialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		if waitForTurn, ok := ctx.Value(dialTurnKey{}).(func() error); ok {
-			if err := waitForTurn(); err != nil {
+		if r, ok := ctx.Value(pacedRequestKey{}).(*pacedRequest); ok {
+			if err := r.waitForTurn(); err != nil {
 				return nil, err
 			}
 		}
 		return dial(ctx, network, address)
 	}
-}
-
-// pace returns the context for a request that opens a connection to the witness only if the last
-// one has brought a response, or is older than interval. While it waits, the request can still use a
-// connection that becomes idle.
-func (p *connectionPacer) pace(ctx context.Context, witness string, interval time.Duration) context.Context {
-	// The transport dials with a context that does not end with the request, so ctx is used here.
-	waitForTurn := func() error {
-		for !p.takeTurn(witness, interval) {
-			select {
-			case <-time.After(pacingPollInterval):
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		}
-		return nil
-	}
-	return httptrace.WithClientTrace(context.WithValue(ctx, dialTurnKey{}, waitForTurn), &httptrace.ClientTrace{
-		TLSHandshakeStart:    func() { p.set(witness, time.Now()) },
-		GotFirstResponseByte: func() { p.set(witness, time.Time{}) },
-	})
-}
-
-func (p *connectionPacer) set(witness string, since time.Time) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.unansweredSince[witness] = since
-}
-
-// takeTurn reports whether a connection to the witness may be opened now. If the witness has still
-// not responded, only one of the waiting requests gets a turn in each interval.
-func (p *connectionPacer) takeTurn(witness string, interval time.Duration) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	since := p.unansweredSince[witness]
-	if since.IsZero() {
-		return true
-	}
-	if time.Since(since) < interval {
-		return false
-	}
-	p.unansweredSince[witness] = time.Now()
-	return true
 }

@@ -22,6 +22,9 @@ import (
 // small fraction of the shortest lease.
 const hedgeDelay = 200 * time.Millisecond
 
+// maxRenewalInterval is the longest pause between two renewals that the witnesses ask for.
+const maxRenewalInterval = 10 * time.Second
+
 // Config holds the addresses of the witnesses and the credentials of the client.
 type Config struct {
 	Witnesses       []string `yaml:"witnesses"` // Witnesses lists the URLs of the witnesses.
@@ -152,11 +155,12 @@ func (c *Client) recordTTL(ttl int64) {
 
 // renewalBackoff returns the backoff for renewals that take a witness the given time to process.
 //
-// A renewal is due after a third of the TTL, and a primary demotes itself after four fifths, so the
-// renewal has 7/15 of the TTL. The extra wait leaves more than half of that for another witness.
+// A renewal is due after at most a third of the TTL, and a primary demotes itself after four fifths.
+// The renewal thus has at least 7/15 of the TTL. The extra wait leaves more than half of that for
+// another witness.
 func (c *Client) renewalBackoff(work time.Duration) client.Backoff {
 	ttl := time.Duration(c.shortestTTL.Load()) * time.Second
-	return client.Backoff{Work: work, MaxExtraWait: ttl / 5, Deadline: ttl * 7 / 15}
+	return client.Backoff{Work: work, MaxExtraWait: ttl / 5, Deadline: ttl*4/5 - min(ttl/3, maxRenewalInterval)}
 }
 
 // RefusalRule returns the rule by which the witnesses refused a call, such as [api.RuleLeaseEnded],
