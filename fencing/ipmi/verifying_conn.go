@@ -217,8 +217,7 @@ func (c *verifyingConn) hasValidAuthCode(datagram []byte, length int) bool {
 }
 
 // canDecrypt reports whether the payload, an AES initialization vector followed by the ciphertext,
-// decrypts to an IPMI message of at least 8 bytes plus padding. The library trusts the padding
-// length without checking it.
+// decrypts to an IPMI message of at least 8 bytes plus padding.
 func (c *verifyingConn) canDecrypt(payload []byte) bool {
 	if len(payload) < 2*aesBlockSize || len(payload)%aesBlockSize != 0 || len(c.k2) < aesBlockSize {
 		return false
@@ -263,8 +262,7 @@ func (c *verifyingConn) droppedCount() int {
 	return c.dropped
 }
 
-// latestTag returns the tag of the latest login request. It takes the lock, because the library
-// sends from a goroutine that can outlive a canceled call.
+// latestTag returns the tag of the latest login request.
 func (c *verifyingConn) latestTag() byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -55,17 +55,20 @@ var errNoToken = errors.New("the BMC created a session but returned no token")
 // login returns a new gofish client. For session authentication, it also stores the session's URI
 // in d.session, so that the session can be deleted later.
 func (d *Device) login(auth Auth) (*gofish.APIClient, error) {
+	httpClient := d.transport.newClient()
+	httpClient.Transport = loginTransport{d.transport}
 	// The context given here is a placeholder. d.transport applies the real one to each request.
 	client, err := gofish.ConnectContext(context.Background(), gofish.ClientConfig{
 		Endpoint:   d.origin.Scheme + "://" + d.origin.Host,
 		Username:   d.config.Username,
 		Password:   d.config.Password,
 		BasicAuth:  auth == AuthBasic,
-		HTTPClient: d.transport.newClient(),
+		HTTPClient: httpClient,
 	})
 	if err != nil {
 		return nil, err
 	}
+	httpClient.Transport = d.transport
 	if auth == AuthSession {
 		d.session = ""
 		session, err := client.GetSession()
@@ -175,6 +178,7 @@ func (d *Device) post(link string, payload any, etag string) (response, error) {
 func (d *Device) readResponse(resp *http.Response, err error) (response, error) {
 	var refused *schemas.Error
 	if errors.As(err, &refused) && refused.HTTPReturnedStatusCode != 0 {
+		reparseError(refused)
 		r := response{status: refused.HTTPReturnedStatusCode, errorMessage: refused.Message}
 		if len(refused.ExtendedInfos) > 0 {
 			info := refused.ExtendedInfos[0]

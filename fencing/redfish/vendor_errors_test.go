@@ -64,6 +64,13 @@ func TestAlreadyOffResponses(t *testing.T) {
 			extended + `{"MessageId":"Base.1.4.ActionParameterNotSupported"}]}}`,
 			false,
 		},
+		// The type of RelatedProperties is wrong. The advice must still not be read as the reason.
+		"advice in a malformed error": {
+			"On",
+			400,
+			extended + `{"Message":"Refused.","RelatedProperties":"x","Resolution":"Turn the power off."}]}}`,
+			false,
+		},
 		"server error": {"Off", 500, extended + `{"Message":"power is off"}]}}`, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -92,6 +99,38 @@ func TestAlreadyOffResponses(t *testing.T) {
 			}
 			_ = d.Close(t.Context())
 		})
+	}
+}
+
+// A property of the service root that the driver does not need must not prevent a power-off.
+func TestLoginIgnoresWronglyTypedProperties(t *testing.T) {
+	const root = `{"@odata.etag": 7, "ProtocolFeaturesSupported": {"MultipleHTTPRequests": "true"},
+		"Links": {"Sessions": {"@odata.id": "/sessions"}}}`
+	bmc := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case r.URL.Path == "/redfish/v1/":
+			_, _ = w.Write([]byte(root))
+		case r.URL.Path == "/sessions":
+			w.Header().Set("X-Auth-Token", "token")
+			w.Header().Set("Location", "/sessions/1")
+			w.WriteHeader(http.StatusCreated)
+		case r.Header.Get("X-Auth-Token") != "token":
+			w.WriteHeader(http.StatusUnauthorized)
+		case r.Method == http.MethodGet:
+			_, _ = w.Write([]byte(system("/reset")))
+		}
+	}))
+	defer bmc.Close()
+	d := openDevice(t, redfish.Config{
+		URL:        bmc.URL,
+		Username:   "admin",
+		Password:   "p",
+		Auth:       redfish.AuthSession,
+		TLSOptions: options.TLSOptions{Insecure: true},
+		System:     "/redfish/v1/Systems/1",
+	})
+	if err := errors.Join(d.Off(t.Context()), d.Close(t.Context())); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -256,7 +256,8 @@ func TestConcurrentCallsOpenFewConnections(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), maxExtraWait)
 		defer cancel()
 		for range 20 {
-			go func() { _, _ = w.client.DoHedgedWithBackoff(ctx, client.Request{Method: "GET", Path: "/"}, w.backoff) }()
+			request := client.Request{Method: "GET", Path: "/"}
+			go func() { _, _ = w.client.DoHedgedWithBackoff(ctx, request, w.backoff) }()
 			time.Sleep(50 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
