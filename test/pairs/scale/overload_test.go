@@ -89,7 +89,8 @@ func prepareCPULimit(t *testing.T, witnesses *lab.WitnessCluster) (limitCPU func
 	t.Logf("the busiest witness used %.3f CPU cores", cores)
 	return func(factor float64) {
 		for _, group := range groups {
-			group.LimitCPU(t, time.Duration(factor*cores*float64(period)), period)
+			quota := time.Duration(factor * cores * float64(period))
+			group.LimitCPU(t, max(quota, time.Millisecond), period) // The kernel accepts no smaller quota.
 		}
 	}
 }
