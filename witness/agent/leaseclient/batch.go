@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,6 +34,7 @@ type batcher struct {
 	firstLease    string    // firstLease is the lease of the client's first call.
 	batchingSince time.Time // batchingSince is when a second lease was first used. It is zero until then.
 	pending       *batch    // pending is the batch that still accepts calls, or nil.
+	inFlight      []*batch  // inFlight has the batches that have been sent and have not ended, oldest first.
 }
 
 // batch is one request that carries several calls. results and err may be read after done is
@@ -42,6 +44,7 @@ type batch struct {
 	bytes int
 	// deadline is the latest deadline among the calls.
 	deadline time.Time
+	sentAt   time.Time
 
 	done    chan struct{}
 	results []api.BatchResult
@@ -122,7 +125,11 @@ func (c *Client) callInBatch(ctx context.Context, since time.Time, call api.Batc
 // callers.
 func (c *Client) sendBatch(b *batch) {
 	defer close(b.done)
+	c.batcher.waitForSlowBatch(c.renewalBackoff(0).MaxExtraWait)
+	defer c.batcher.removeInFlight(b)
 	c.batcher.mu.Lock()
+	b.sentAt = time.Now()
+	c.batcher.inFlight = append(c.batcher.inFlight, b)
 	if c.batcher.pending == b {
 		c.batcher.pending = nil
 	}
@@ -135,4 +142,28 @@ func (c *Client) sendBatch(b *batch) {
 	backoff := c.renewalBackoff(time.Duration(len(b.calls)) * hedgeDelayPerCall)
 	b.err = c.post(ctx, "/v1/leases/renew", raw, backoff, &out)
 	b.results = out.Results
+}
+
+// waitForSlowBatch waits for up to limit if a batch has been in flight for longer than that. Calls
+// that time out are repeated at different moments. Without this wait, they would form ever smaller
+// batches, and each of those would need its own connections to the overloaded witnesses.
+func (b *batcher) waitForSlowBatch(limit time.Duration) {
+	var slowBatchEnded <-chan struct{}
+	b.mu.Lock()
+	if len(b.inFlight) > 0 && time.Since(b.inFlight[0].sentAt) > limit {
+		slowBatchEnded = b.inFlight[0].done
+	}
+	b.mu.Unlock()
+	if slowBatchEnded != nil {
+		select {
+		case <-slowBatchEnded:
+		case <-time.After(limit):
+		}
+	}
+}
+
+func (b *batcher) removeInFlight(ended *batch) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.inFlight = slices.DeleteFunc(b.inFlight, func(other *batch) bool { return other == ended })
 }
