@@ -49,8 +49,10 @@ func TestIdleClusterSendsLittle(t *testing.T) {
 				return meteredConn{conn, &sent}, err
 			}
 		}, abc...)
+		// A varying delay changes the estimate of the elapsed time with almost every hello.
+		l.net.SetDelay(randomDelay(1, 100*time.Microsecond, 200*time.Microsecond, 0, 1))
 		l.awaitUpgraded()
-		time.Sleep(20 * time.Second)
+		time.Sleep(maxGapAge + 20*time.Second)
 		sent.Store(0)
 		time.Sleep(time.Minute)
 		if perSecond := sent.Load() / 60; perSecond == 0 || perSecond > 1000 {

@@ -42,7 +42,7 @@ type helloMessage struct {
 	// elapsedClock.
 	Elapsed entry.Time `json:"-"` // See helloPacket.
 
-	// QuorumGap is the sender's last long period without a quorum.
+	// QuorumGap is the sender's last long period without a quorum, if it ended within maxGapAge.
 	QuorumGap *entry.QuorumGap `json:"gap,omitempty"`
 
 	// RTT holds the shortest recent round-trip times, by witness.

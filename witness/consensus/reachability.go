@@ -65,10 +65,13 @@ type localQuorumGap struct{ from, to time.Time }
 // lastQuorumGap returns the latest period in which this witness had no quorum, in the elapsed time
 // that all witnesses share, or nil. It converts the times on every call, because a witness that has
 // just started does not know yet how long it was down.
+//
+// It returns nil for a gap that is too old to be reported. The converted times vary slightly from
+// call to call, so every hello that contains them must be sent in full.
 func (n *Node) lastQuorumGap() *entry.QuorumGap {
 	gap := n.quorumGap.Load()
 	switch {
-	case gap == nil:
+	case gap == nil || time.Since(gap.to) > maxGapAge:
 		return nil
 	case gap.from.IsZero():
 		return &entry.QuorumGap{To: n.ElapsedAt(gap.to)}
