@@ -46,8 +46,9 @@ func (s *site) startMariaDB(primaryOptions, replicaOptions string) {
 		lab.LocalHost(s.t).Run(s.t, "cp", "-rL", "/etc/mysql", s.hosts[name].RootDir()+"/etc/")
 		s.writeFile(name, "etc/mysql/mariadb.conf.d/60-replication.cnf",
 			fmt.Sprintf("%sserver_id = %d\n%s", smallServer, i+1, options[i]))
-		s.runShell(name, "useradd --system mysql && mariadb-install-db --user=mysql --skip-test-db && "+
-			"systemctl enable --now mariadb")
+		// These commands do the work of the package's installation script.
+		s.runShell(name, "useradd --system mysql && install -d -o mysql /run/mysqld && "+
+			"mariadb-install-db --user=mysql --skip-test-db && systemctl enable --now mariadb")
 	}
 	s.runSQL("db1", `SET sql_log_bin = 0; CREATE USER repl@'10.0.2.21' IDENTIFIED BY 'old';
 		GRANT REPLICATION SLAVE ON *.* TO repl@'10.0.2.21'; SET sql_log_bin = 1;
