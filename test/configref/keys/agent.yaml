@@ -97,15 +97,15 @@
   text: The option file, if the server is started with `--defaults-file`.
   example: /etc/mysql/shop.cnf
 - key: leases[].galera.start
-  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. If you set this key, also set `bootstrap`.
+  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. It must never bootstrap the cluster, even after the `bootstrap` command was killed. A plain `systemctl start mariadb` does bootstrap if a killed `galera_new_cluster` has left its environment file in `/run`. If you set this key, also set `bootstrap`.
   typical: true
   default_text: starts the systemd unit `mariadb`
-  example: [systemctl, start, mariadb@shop]
+  example: [/usr/local/bin/start-shop]
 - key: leases[].galera.bootstrap
   text: A command, with its arguments, that bootstraps the Galera cluster from this server. The command must first recover the server's last committed position, as `galera_new_cluster` does. It must exit when the server is ready. If you set this key, also set `start`.
   typical: true
   default_text: "`galera_new_cluster`"
-  example: [galera_new_cluster, mariadb@shop]
+  example: [/usr/local/bin/bootstrap-shop]
 - key: leases[].mariadb
   text: The driver for MariaDB 10.11 and later with GTID replication. All paths must be absolute.
   typical: true

@@ -56,6 +56,18 @@ type Node struct {
 
 var _ driver.MultiPrimary = (*Node)(nil)
 
+// defaultStartScript starts the server so that it joins the other node.
+//
+// If galera_new_cluster is killed, it leaves the variable _WSREP_NEW_CLUSTER behind, and the next start
+// bootstraps a second primary component. Older packages set that variable in systemd's environment.
+// Newer ones write it to an environment file of the unit, whose path depends on the version. Debian's
+// MariaDB 10.11.18 uses /run/mysqld/wsrep-new-cluster, and 10.11.19 and 11.8.9 use
+// /run/mariadb-wsrep-new-cluster.
+const defaultStartScript = `systemctl unset-environment _WSREP_NEW_CLUSTER; ` +
+	`files=$(systemctl show --property=EnvironmentFiles --value mariadb); ` +
+	`for file in $files; do case $file in /*wsrep-new-cluster) rm -f "$file";; esac; done; ` +
+	`systemctl start mariadb`
+
 // New applies the defaults to config and returns a [*Node], without contacting the server. The error
 // lists all invalid settings.
 func New(config Config) (driver.Driver, error) {
@@ -67,10 +79,7 @@ func New(config Config) (driver.Driver, error) {
 		errs = append(errs, errors.New("the settings `start` and `bootstrap` must be set together"))
 	}
 	if len(config.StartCommand) == 0 {
-		// An interrupted galera_new_cluster leaves a variable that turns every start into a bootstrap.
-		config.StartCommand = []string{
-			"sh", "-c", "systemctl unset-environment _WSREP_NEW_CLUSTER && systemctl start mariadb",
-		}
+		config.StartCommand = []string{"sh", "-ec", defaultStartScript}
 		config.BootstrapCommand = []string{"galera_new_cluster"}
 	}
 	for _, path := range []string{config.Socket, config.PasswordFile, config.DataDir, config.DefaultsFile} {

@@ -172,7 +172,7 @@ func (c Config) recoverPosition(ctx context.Context) (observation, error) {
 }
 
 // createRuntimeDirs creates the directories of the socket and the PID file if they are missing. The
-// crash recovery of MariaDB 10.11 binds the socket, but after a reboot Debian creates /run/mysqld
+// crash recovery of MariaDB 10.11 binds the socket, but some of Debian's packages create /run/mysqld
 // only when mariadb.service starts.
 func (c Config) createRuntimeDirs(ctx context.Context) error {
 	file, err := c.readOptionFiles(ctx)
