@@ -97,7 +97,7 @@
   text: The option file, if the server is started with `--defaults-file`.
   example: /etc/mysql/shop.cnf
 - key: leases[].galera.start
-  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. It must never bootstrap the cluster, even after the `bootstrap` command was killed. A plain `systemctl start mariadb` does bootstrap if a killed `galera_new_cluster` has left its environment file in `/run`. If you set this key, also set `bootstrap`.
+  text: A command, with its arguments, that starts the server so that it joins the other node. The command must exit when the server is ready. It must never bootstrap the cluster, even after the `bootstrap` command was killed. If you use `galera_new_cluster`, first run `systemctl unset-environment _WSREP_NEW_CLUSTER`, and remove `/run/mariadb-wsrep-new-cluster` and `/run/mysqld/wsrep-new-cluster`. If you set this key, also set `bootstrap`.
   typical: true
   default_text: starts the systemd unit `mariadb`
   example: [/usr/local/bin/start-shop]

@@ -39,6 +39,8 @@ type Config struct {
 // Node is the driver of the Galera node on this machine.
 type Node struct {
 	config Config
+	// cleanupCommand removes what a killed bootstrap has left. It is nil with custom start commands.
+	cleanupCommand []string
 	// local reads the server even outside the primary component. synced waits for the other node.
 	local, synced *sql.DB
 
@@ -56,18 +58,6 @@ type Node struct {
 
 var _ driver.MultiPrimary = (*Node)(nil)
 
-// defaultStartScript starts the server so that it joins the other node.
-//
-// If galera_new_cluster is killed, it leaves the variable _WSREP_NEW_CLUSTER behind, and the next start
-// bootstraps a second primary component. Older packages set that variable in systemd's environment.
-// Newer ones write it to an environment file of the unit, whose path depends on the version. Debian's
-// MariaDB 10.11.18 uses /run/mysqld/wsrep-new-cluster, and 10.11.19 and 11.8.9 use
-// /run/mariadb-wsrep-new-cluster.
-const defaultStartScript = `systemctl unset-environment _WSREP_NEW_CLUSTER; ` +
-	`files=$(systemctl show --property=EnvironmentFiles --value mariadb); ` +
-	`for file in $files; do case $file in /*wsrep-new-cluster) rm -f "$file";; esac; done; ` +
-	`systemctl start mariadb`
-
 // New applies the defaults to config and returns a [*Node], without contacting the server. The error
 // lists all invalid settings.
 func New(config Config) (driver.Driver, error) {
@@ -78,8 +68,10 @@ func New(config Config) (driver.Driver, error) {
 	if (len(config.StartCommand) == 0) != (len(config.BootstrapCommand) == 0) {
 		errs = append(errs, errors.New("the settings `start` and `bootstrap` must be set together"))
 	}
+	var cleanupCommand []string
 	if len(config.StartCommand) == 0 {
-		config.StartCommand = []string{"sh", "-ec", defaultStartScript}
+		cleanupCommand = []string{"sh", "-ec", clearBootstrapScript}
+		config.StartCommand = []string{"systemctl", "start", "mariadb"}
 		config.BootstrapCommand = []string{"galera_new_cluster"}
 	}
 	for _, path := range []string{config.Socket, config.PasswordFile, config.DataDir, config.DefaultsFile} {
@@ -91,10 +83,11 @@ func New(config Config) (driver.Driver, error) {
 		return nil, errors.Join(errs...)
 	}
 	return &Node{
-		config: config,
-		local:  config.openPool("wsrep_on", "0"),
-		synced: config.openPool("wsrep_sync_wait", "1"),
-		last:   unknownBecause("the agent has not checked the server yet"),
+		config:         config,
+		cleanupCommand: cleanupCommand,
+		local:          config.openPool("wsrep_on", "0"),
+		synced:         config.openPool("wsrep_sync_wait", "1"),
+		last:           unknownBecause("the agent has not checked the server yet"),
 	}, nil
 }
 

@@ -32,20 +32,22 @@ func TestStartAfterKilledBootstrapJoins(t *testing.T) {
 	sh(`useradd -r -U mysql; install -d -o mysql /run/mysqld; cp -rL /srv /etc/mysql
 		mariadb-install-db --user=mysql --skip-test-db`)
 
-	bootstrapsAfterKill := func(start []string) bool {
+	bootstrapsAfterKill := func(commands ...[]string) bool {
 		t.Helper()
 		sh(`systemctl stop mariadb; mkdir /run/systemd/system/mariadb.service.d
 			printf %s "$0" >/run/systemd/system/mariadb.service.d/kill.conf; systemctl daemon-reload
 			sh -c 'echo $$ >/run/bootstrap.pid; exec galera_new_cluster' || true
 			systemctl stop mariadb; rm -r /run/systemd/system/mariadb.service.d; systemctl daemon-reload`, killBootstrap)
-		run(start...)
+		for _, argv := range commands {
+			run(argv...)
+		}
 		return strings.Contains(sh(`cat "/proc/$(systemctl show -P MainPID mariadb)/cmdline"`), "--wsrep-new-cluster")
 	}
-	if !bootstrapsAfterKill([]string{"systemctl", "start", "mariadb"}) {
-		t.Fatal("a plain start did not bootstrap the server, so this test no longer reproduces the problem")
-	}
 	node := must.Get(New(Config{}))(t).(*Node)
-	if bootstrapsAfterKill(node.config.StartCommand) {
-		t.Error("the default start command bootstrapped the server")
+	if !bootstrapsAfterKill(node.config.StartCommand) {
+		t.Fatal("a start without the cleanup did not bootstrap the server, so this test cannot fail")
+	}
+	if bootstrapsAfterKill(node.cleanupCommand, node.config.StartCommand) {
+		t.Error("the start after the cleanup bootstrapped the server")
 	}
 }
