@@ -59,9 +59,12 @@ func (r *testEnv) switchOver(t *testing.T, to *patroni.Member) {
 		}
 		return lab.ErrorUnless(status/100 == 2, text)
 	})
+	// Patroni 4 can return 200 for /primary while PostgreSQL is still in recovery. The role in the
+	// response changes only after the promotion.
 	lab.Wait(t, lab.DefaultTimeout, "writes on "+to.Name, func(ctx context.Context) error {
 		status, text, _ := r.cluster.Get(ctx, to, "/primary", nil)
-		return lab.ErrorUnless(status == 200, text)
+		hasPrimaryRole := strings.Contains(text, `"role": "primary"`) || strings.Contains(text, `"role": "master"`)
+		return lab.ErrorUnless(status == 200 && hasPrimaryRole, text)
 	})
 }
 
