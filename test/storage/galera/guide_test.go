@@ -184,6 +184,8 @@ func TestManualBootstrapKeepsNewerData(t *testing.T) {
 	// The second bootstrap starts above the position at which the witnesses saw the last component.
 	for attempt := range int64(2) {
 		stale.Host.KillAll(t)
+		// The killed server can hold its lock a little longer, and the start script would then do nothing.
+		stale.Host.Run(t, "flock", "--wait", "60", stale.Dir+"/lock", "true")
 		stale.Host.Run(t, "sed", "-i", "s/safe_to_bootstrap: 0/safe_to_bootstrap: 1/", stale.Dir+"/data/grastate.dat")
 		stale.Host.Run(t, "sh", stale.Dir+"/start", "--wsrep-new-cluster")
 		p.waitSynced(t, 1, stale)
