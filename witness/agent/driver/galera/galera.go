@@ -40,7 +40,10 @@ type Config struct {
 type Node struct {
 	config Config
 	// cleanupCommand removes what a killed bootstrap has left. It is nil with custom start commands.
-	cleanupCommand []string
+	cleanupCommand  []string
+	cleanupRequests chan struct{}
+	// commandMu keeps a cleanup from removing the variable of a running bootstrap.
+	commandMu sync.Mutex
 	// local reads the server even outside the primary component. synced waits for the other node.
 	local, synced *sql.DB
 
@@ -83,11 +86,12 @@ func New(config Config) (driver.Driver, error) {
 		return nil, errors.Join(errs...)
 	}
 	return &Node{
-		config:         config,
-		cleanupCommand: cleanupCommand,
-		local:          config.openPool("wsrep_on", "0"),
-		synced:         config.openPool("wsrep_sync_wait", "1"),
-		last:           unknownBecause("the agent has not checked the server yet"),
+		config:          config,
+		cleanupCommand:  cleanupCommand,
+		cleanupRequests: make(chan struct{}, 1),
+		local:           config.openPool("wsrep_on", "0"),
+		synced:          config.openPool("wsrep_sync_wait", "1"),
+		last:            unknownBecause("the agent has not checked the server yet"),
 	}, nil
 }
 

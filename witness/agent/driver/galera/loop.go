@@ -38,10 +38,7 @@ type loop struct {
 // RunTiebreak implements [driver.MultiPrimary].
 func (n *Node) RunTiebreak(ctx context.Context, log *slog.Logger, report func(api.Component)) {
 	go n.runProbes(ctx)
-	// The previous agent process may have been killed together with its bootstrap command.
-	if err := n.cleanUpBootstrap(ctx); err != nil && ctx.Err() == nil {
-		log.Warn("the agent cannot check whether the next start of MariaDB would bootstrap a cluster", "err", err)
-	}
+	go n.runCleanups(ctx, log)
 	l := &loop{Node: n, log: log, heardAt: time.Now()}
 	defer l.closeConn()
 	var reported api.Component

@@ -273,35 +273,6 @@ func (l *loop) startCommand(ctx context.Context, argv []string) error {
 	return nil
 }
 
-// clearBootstrapScript removes the variable _WSREP_NEW_CLUSTER, which galera_new_cluster leaves behind
-// if it is killed. With that variable, each start of the server bootstraps a new primary component.
-//
-// Older packages set the variable in systemd's environment. Newer ones write it to an environment file
-// of the unit, whose path depends on the version. Debian's MariaDB 10.11.18 uses
-// /run/mysqld/wsrep-new-cluster, and 10.11.19 and 11.8.9 use /run/mariadb-wsrep-new-cluster.
-const clearBootstrapScript = `systemctl unset-environment _WSREP_NEW_CLUSTER; ` +
-	`files=$(systemctl show --property=EnvironmentFiles --value mariadb); ` +
-	`for file in $files; do case $file in /*wsrep-new-cluster) rm -f "$file";; esac; done`
-
-// runWithCleanup runs a start command or a bootstrap command. The cleanup before the command keeps a
-// start from becoming a bootstrap. The cleanup after it does the same for an automatic restart by systemd.
-func (n *Node) runWithCleanup(ctx context.Context, argv []string) error {
-	if err := n.cleanUpBootstrap(ctx); err != nil {
-		return err
-	}
-	_, err := runCommand(ctx, argv)
-	return errors.Join(err, n.cleanUpBootstrap(ctx))
-}
-
-// cleanUpBootstrap removes what a killed bootstrap command has left. It does nothing with custom commands.
-func (n *Node) cleanUpBootstrap(ctx context.Context) error {
-	if n.cleanupCommand == nil {
-		return nil
-	}
-	_, err := runCommand(ctx, n.cleanupCommand)
-	return err
-}
-
 // withDefaultsFile returns the command line of a MariaDB tool that reads the server's option files.
 func (c Config) withDefaultsFile(program string) []string {
 	if c.DefaultsFile == "" {
