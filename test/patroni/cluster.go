@@ -106,6 +106,12 @@ func (m *Member) ConfigFile() string { return m.config }
 // Renewals counts the loops in which the member has renewed the leader key.
 func (m *Member) Renewals() int { return strings.Count(m.patroni.Output(), "the leader with the lock") }
 
+// RejectedHandshakes returns the number of TLS connections that the running Patroni has rejected because
+// the client sent no certificate.
+func (m *Member) RejectedHandshakes() int {
+	return strings.Count(m.patroni.Output(), "PEER_DID_NOT_RETURN_A_CERTIFICATE")
+}
+
 // Connect opens a superuser's session over the socket, which no network failure affects.
 func (m *Member) Connect(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.Connect(ctx, m.socketDSN())

@@ -138,6 +138,10 @@ func TestPatroniWithTLS(t *testing.T) {
 	})
 	m.expectToStay(t, h, "all witnesses are down", 15*time.Second, w.Kill)
 	must.Equal(t, strings.Contains(running.Output(), lostLogLine), false, running.Output())
+	// The witnesses have no certificate for this API, and Patroni logs a stack trace for each of their requests.
+	if rejected := primary.RejectedHandshakes(); rejected > 10 {
+		t.Errorf("Patroni has rejected %d requests of the witnesses", rejected)
+	}
 }
 
 // TestInterfaceChanges restarts an agent with another interface, and then takes that interface down

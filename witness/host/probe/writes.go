@@ -32,6 +32,9 @@ const (
 	// withdrawalInterval is the time that a queued report gets to reach the Raft log before an
 	// outdated report of an outage is withdrawn again.
 	withdrawalInterval = 10 * time.Second
+	// rejectionPause is the time without queries after Patroni has rejected a TLS handshake. With
+	// verify_client: required, Patroni 3.0.2 logs a stack trace for each query.
+	rejectionPause = 5 * time.Minute
 )
 
 // WriteProber measures write outages. It finds the interval in which a primary stopped accepting
@@ -177,6 +180,7 @@ type primaryRecord struct {
 	lastWritable time.Time // lastWritable is when the most recent successful check was sent.
 	lastReport   time.Time // lastReport is when the most recent observation was queued.
 	outageSeenAt time.Time // outageSeenAt is the time of the first failure after lastWritable.
+	rejectedAt   time.Time // rejectedAt is when Patroni last rejected a TLS handshake.
 	// tries counts the unanswered queries before the first success, and selects the next address of
 	// the host.
 	tries          int
@@ -325,7 +329,7 @@ var errNoLease = errors.New("the primary has no lease")
 func (r *writeWatcher) checkWritable(ctx context.Context) (sent time.Time, err error) {
 	primary := &r.primary
 	sent = time.Now()
-	standbys, err := r.prober.queryPrimary(ctx, primary.apiURL)
+	standbys, err := r.queryUnlessRejected(ctx)
 	// A running PostgreSQL shows only that writes continue. After an outage it may be a standby.
 	writing := !primary.lastWritable.IsZero() && !primary.outageReported
 	switch {
@@ -346,6 +350,29 @@ func (r *writeWatcher) checkWritable(ctx context.Context) (sent time.Time, err e
 		return sent, errNoLease
 	}
 	return sent, checkSyncStandbys(s, c, primary.standbys)
+}
+
+// queryUnlessRejected queries the primary's Patroni, unless it has recently rejected a TLS handshake.
+func (r *writeWatcher) queryUnlessRejected(ctx context.Context) ([]standby, error) {
+	primary := &r.primary
+	if time.Since(primary.rejectedAt) < rejectionPause {
+		return nil, errPatroniNoResponse
+	}
+	standbys, err := r.prober.queryPrimary(ctx, primary.apiURL)
+	if isTLSAlert(err) {
+		primary.rejectedAt = time.Now()
+		r.prober.Log.Info("this witness cannot measure the write outages of a cluster, because Patroni's REST API "+
+			"rejects its TLS connections. If Patroni has `verify_client: required`, change it to `optional`",
+			"cluster", r.cluster, "member", primary.member, "err", err)
+	}
+	return standbys, err
+}
+
+// isTLSAlert reports whether the server has ended a TLS connection with a fatal alert. crypto/tls
+// identifies that case only by the name of the operation.
+func isTLSAlert(err error) bool {
+	opErr, ok := errors.AsType[*net.OpError](err)
+	return ok && opErr.Op == "remote error"
 }
 
 // recordFailure records a failed check that was sent at the given time. If the primary was writable

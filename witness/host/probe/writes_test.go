@@ -91,6 +91,31 @@ func TestWriteOutageStartAndEndAreMeasured(t *testing.T) {
 	})
 }
 
+// With verify_client: required, Patroni logs a stack trace for each request without a client certificate.
+func TestRejectedPollsAreRare(t *testing.T) {
+	// This TLS record is a fatal alert of the type certificate_required (RFC 8446, section 6).
+	alert := []byte{21, 3, 3, 0, 2, 2, 116}
+	synctest.Test(t, func(t *testing.T) {
+		var handshakes atomic.Int64
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			handshakes.Add(1)
+			client, server := net.Pipe()
+			go func() {
+				defer server.Close()
+				_, _ = server.Read(make([]byte, 1<<16))
+				_, _ = server.Write(alert)
+			}()
+			return client, nil
+		}
+		s := memlog.New()
+		s.Must(t, singleMemberCommands("10.0.0.1", `{"api_url":"https://10.0.0.1:8008/patroni"}`)...)
+		s.Must(t, memlog.PutDemoKey("leader", "pg1", 0))
+		defer must.Run(t, (&WriteProber{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)()
+		time.Sleep(12 * time.Minute)
+		must.Equal(t, handshakes.Load(), 3)
+	})
+}
+
 func TestUnansweredPollsLeaveNoConnections(t *testing.T) {
 	for _, failure := range []string{"silent host", "frozen TLS server"} {
 		t.Run(failure, func(t *testing.T) {
