@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/httpprobe"
+	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
@@ -42,6 +43,8 @@ type patroniSource struct {
 	patroni   *http.Client
 	witnesses []*client.Client // Each client calls one witness.
 	changed   signal
+	// leaseWait is how long a request for the lease may delay the removal of the addresses.
+	leaseWait time.Duration
 
 	mu             sync.Mutex
 	state          *core.Patroni
@@ -66,6 +69,7 @@ func newPatroniSource(config Config, witnesses leaseclient.Config, changed signa
 		config:    config,
 		patroni:   &http.Client{Transport: httpprobe.Wrap(&http.Transport{TLSClientConfig: tlsConfig})},
 		changed:   changed,
+		leaseWait: pollInterval,
 		state:     core.NewPatroni(selffence.Now(), config.Member),
 		watchErrs: make([]error, len(witnesses.Witnesses)),
 	}
@@ -124,6 +128,9 @@ func (s *patroniSource) problem() Problem {
 func (s *patroniSource) pollPatroni(ctx context.Context) {
 	sent := selffence.Now()
 	answer, seesLeaderKey, err := s.queryPatroni(ctx)
+	if answer == core.Unconfirmed {
+		s.readLeaseOfLastLeader(ctx)
+	}
 	s.update(func() {
 		s.seesLeaderKey = seesLeaderKey
 		if err != nil {
@@ -263,18 +270,46 @@ func (s *patroniSource) pollLease(ctx context.Context, witness *client.Client) {
 	isNeeded := s.state.MayBePrimary() && sent-s.answeredAt > maxAnswerAge
 	mayBeLeader := witness == s.raftLeader || sent-s.leaseReadAt > 2*maxAnswerAge
 	s.mu.Unlock()
-	if !isNeeded || !mayBeLeader {
+	if isNeeded && mayBeLeader {
+		s.readLease(ctx, witness)
+	}
+}
+
+// readLeaseOfLastLeader asks all witnesses for the lease at once, if Patroni's previous answer was that
+// it is the leader. Patroni can restart between two polls, and only the lease then keeps the addresses.
+func (s *patroniSource) readLeaseOfLastLeader(ctx context.Context) {
+	s.mu.Lock()
+	wasLeader := s.state.ReportsLeader()
+	s.mu.Unlock()
+	if !wasLeader {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, s.leaseWait)
+	defer cancel()
+	var requests panics.Jobs
+	defer requests.Wait()
+	for _, witness := range s.witnesses {
+		requests.Go(func() {
+			if s.readLease(ctx, witness) {
+				cancel()
+			}
+		})
+	}
+}
+
+// readLease asks one witness for the remaining lease, and returns whether that witness has reported it.
+func (s *patroniSource) readLease(ctx context.Context, witness *client.Client) bool {
+	sent := selffence.Now()
 	body, err := getCluster(ctx, witness, s.config.Cluster, "/overview?consistent=true", 0)
 	if err != nil || body.Lease == nil || body.Lease.SecondsLeft == nil {
-		return
+		return false
 	}
 	left := time.Duration(*body.Lease.SecondsLeft * float64(time.Second))
 	s.update(func() {
 		s.raftLeader, s.leaseReadAt = witness, sent
 		s.state.HandleLease(sent, body.patroniView(), left)
 	})
+	return true
 }
 
 func (b *clusterBody) patroniView() core.View {

@@ -2,14 +2,18 @@ package vip
 
 import (
 	"encoding/pem"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/agent/selffence"
 	"github.com/quorate/quorate/witness/agent/vip/core"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // serveOverTLS returns a source whose Patroni has fixed responses, over TLS with a private CA.
@@ -47,6 +51,37 @@ func TestPatroniAnswers(t *testing.T) {
 		answer, _, err := serveOverTLS(t, c.status, c.body, "").queryPatroni(t.Context())
 		must.NoError(t, err)
 		must.Equal(t, answer, c.want, c.body)
+	}
+}
+
+// Patroni can restart between two polls, before the agent has had a reason to read the lease.
+func TestFirstUnconfirmedAnswerDependsOnTheLease(t *testing.T) {
+	const overview = `{"cluster": {"name": "demo", "epoch": 1, "primary": "a"}, "lease": {"seconds_left": %d}}`
+	respond := func(secondsLeft int) http.HandlerFunc {
+		return func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintf(w, overview, secondsLeft) }
+	}
+	staySilent := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+	for name, c := range map[string]struct {
+		leader   http.HandlerFunc
+		wait     time.Duration
+		hasClaim bool
+	}{
+		"the lease is valid":       {respond(20), time.Minute, true},
+		"the lease has expired":    {respond(0), time.Minute, false},
+		"the witnesses are silent": {staySilent, time.Millisecond, false},
+	} {
+		s := serveOverTLS(t, http.StatusServiceUnavailable, `{"state": "running", "role": "primary"}`, "")
+		s.config.Cluster = "demo"
+		s.leaseWait = c.wait
+		for _, handler := range []http.HandlerFunc{staySilent, c.leader} {
+			witness := httptest.NewServer(handler)
+			t.Cleanup(witness.Close)
+			s.witnesses = append(s.witnesses, must.Get(client.New([]string{witness.URL}, client.Identity{}, client.Options{}))(t))
+		}
+		s.state.HandleAnswer(selffence.Now(), core.Leader)
+		s.pollPatroni(t.Context())
+		now := selffence.Now()
+		must.Equal(t, s.claim(now).Until > now, c.hasClaim, name)
 	}
 }
 

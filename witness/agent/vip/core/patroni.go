@@ -140,11 +140,14 @@ func (p *Patroni) HandleAnswer(sent time.Duration, answer Answer) {
 // Rival returns the member that the witnesses name as the primary, if that keeps the addresses from
 // a Patroni that reports itself as the leader. Otherwise it returns "".
 func (p *Patroni) Rival() string {
-	if p.deposed && p.answer >= Leader {
+	if p.deposed && p.ReportsLeader() {
 		return p.view.Primary
 	}
 	return ""
 }
+
+// ReportsLeader reports whether Patroni's latest answer was that it is the leader.
+func (p *Patroni) ReportsLeader() bool { return p.answer >= Leader }
 
 // MayBePrimary reports whether the latest view of the witnesses names this member.
 func (p *Patroni) MayBePrimary() bool { return p.view.Primary == p.member }
