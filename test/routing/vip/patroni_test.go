@@ -138,7 +138,7 @@ func TestPatroniWithTLS(t *testing.T) {
 	})
 	m.expectToStay(t, h, "all witnesses are down", 15*time.Second, w.Kill)
 	must.Equal(t, strings.Contains(running.Output(), lostLogLine), false, running.Output())
-	// The witnesses have no certificate for this API, and Patroni logs a stack trace for each of their requests.
+	// The witnesses have no certificate for this API, and Patroni 3.0 logs a stack trace for each request.
 	if rejected := primary.RejectedHandshakes(); rejected > 10 {
 		t.Errorf("Patroni has rejected %d requests of the witnesses", rejected)
 	}

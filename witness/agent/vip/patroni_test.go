@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/agent/selffence"
@@ -61,14 +62,19 @@ func TestFirstUnconfirmedAnswerDependsOnTheLease(t *testing.T) {
 		return func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintf(w, overview, secondsLeft) }
 	}
 	staySilent := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
+	respondLate := func(w http.ResponseWriter, r *http.Request) {
+		if retry.Sleep(r.Context(), time.Second) {
+			respond(20)(w, r)
+		}
+	}
 	for name, c := range map[string]struct {
 		leader   http.HandlerFunc
 		wait     time.Duration
 		hasClaim bool
 	}{
-		"the lease is valid":       {respond(20), time.Minute, true},
-		"the lease has expired":    {respond(0), time.Minute, false},
-		"the witnesses are silent": {staySilent, time.Millisecond, false},
+		"the lease is valid":    {respond(20), time.Minute, true},
+		"the lease has expired": {respond(0), time.Minute, false},
+		"the response is late":  {respondLate, time.Millisecond, false},
 	} {
 		s := serveOverTLS(t, http.StatusServiceUnavailable, `{"state": "running", "role": "primary"}`, "")
 		s.config.Cluster = "demo"
@@ -76,7 +82,8 @@ func TestFirstUnconfirmedAnswerDependsOnTheLease(t *testing.T) {
 		for _, handler := range []http.HandlerFunc{staySilent, c.leader} {
 			witness := httptest.NewServer(handler)
 			t.Cleanup(witness.Close)
-			s.witnesses = append(s.witnesses, must.Get(client.New([]string{witness.URL}, client.Identity{}, client.Options{}))(t))
+			caller := must.Get(client.New([]string{witness.URL}, client.Identity{}, client.Options{}))(t)
+			s.witnesses = append(s.witnesses, caller)
 		}
 		s.state.HandleAnswer(selffence.Now(), core.Leader)
 		s.pollPatroni(t.Context())

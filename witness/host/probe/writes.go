@@ -185,6 +185,7 @@ type primaryRecord struct {
 	// the host.
 	tries          int
 	failures       int  // failures counts the failed checks since lastWritable.
+	unanswered     bool // unanswered is true if Patroni did not respond to the most recent failed check.
 	outageReported bool // outageReported is true if the end of writes has been reported.
 
 	standbys []standby // standbys is the list that Patroni last reported.
@@ -353,15 +354,17 @@ func (r *writeWatcher) checkWritable(ctx context.Context) (sent time.Time, err e
 }
 
 // queryUnlessRejected queries the primary's Patroni, unless it has recently rejected a TLS handshake.
+// During an outage it always queries Patroni, because only Patroni can show that the outage has ended.
 func (r *writeWatcher) queryUnlessRejected(ctx context.Context) ([]standby, error) {
 	primary := &r.primary
-	if time.Since(primary.rejectedAt) < rejectionPause {
+	wasRejected := time.Since(primary.rejectedAt) < rejectionPause
+	if wasRejected && primary.failures == 0 {
 		return nil, errPatroniNoResponse
 	}
 	standbys, err := r.prober.queryPrimary(ctx, primary.apiURL)
-	if isTLSAlert(err) {
+	if isTLSAlert(err) && !wasRejected {
 		primary.rejectedAt = time.Now()
-		r.prober.Log.Info("this witness cannot measure the write outages of a cluster, because Patroni's REST API "+
+		r.prober.Log.Info("this witness cannot measure the write outages of a cluster. Patroni's REST API "+
 			"rejects its TLS connections. If Patroni has `verify_client: required`, change it to `optional`",
 			"cluster", r.cluster, "member", primary.member, "err", err)
 	}
@@ -380,8 +383,9 @@ func isTLSAlert(err error) bool {
 func (r *writeWatcher) recordFailure(sent time.Time, err error) {
 	primary := &r.primary
 	primary.lastFailure = sent
+	primary.unanswered = errors.Is(err, errPatroniNoResponse)
 	if primary.lastWritable.IsZero() {
-		if errors.Is(err, errPatroniNoResponse) {
+		if primary.unanswered {
 			primary.tries++
 		}
 		return
@@ -423,7 +427,11 @@ func (r *writeWatcher) lastUnwritableTime(c *cluster.Cluster) (after entry.Time,
 		}
 		return promoted.At, true
 	}
-	return max(promoted.At, r.elapsedAt(r.primary.lastFailure)), true
+	failedAt := r.elapsedAt(r.primary.lastFailure)
+	if r.primary.unanswered && failedAt.Sub(promoted.At) > maxFastPollTime {
+		return 0, false // A firewall or a TLS setting can block the REST API while the primary accepts writes.
+	}
+	return max(promoted.At, failedAt), true
 }
 
 // elapsedAt converts a local time to the clock of entry.Log.Elapsed, which reports use.

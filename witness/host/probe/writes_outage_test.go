@@ -3,6 +3,7 @@ package probe
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -31,6 +32,7 @@ type outageFixture struct {
 	mu sync.Mutex
 	// drops reports whether packets from the witness to addr are lost silently.
 	drops       func(witness, addr string) bool
+	rejectsTLS  bool // rejectsTLS makes Patroni reject each connection with a TLS alert.
 	replication string
 	isolated    string // isolated is the witness that has no contact with a quorum.
 }
@@ -93,7 +95,11 @@ func (r *outageFixture) dialerFor(name string) func(context.Context, string, str
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		r.mu.Lock()
 		dropped, text := r.drops(name, addr), fmt.Sprintf(primaryStatus, r.replication)
+		rejected := r.rejectsTLS && strings.HasSuffix(addr, ":8008")
 		r.mu.Unlock()
+		if rejected {
+			return nil, &net.OpError{Op: "remote error", Err: errors.New("tls: certificate required")}
+		}
 		if dropped {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 			defer cancel()
@@ -268,6 +274,40 @@ func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
 		time.Sleep(time.Minute)
 		to := r.withLock(func() { r.replication = `{"application_name":"pg3","sync_state":"sync"}` })
 		r.wantOutage(from, to, outageResolution)
+	})
+}
+
+// A REST API that the witnesses could not use for an hour does not show when the writes began.
+func TestLateAccessToPatroniDoesNotEndTheOutage(t *testing.T) {
+	dropsRESTAPI := func(witness, addr string) bool { return dropsPrimary(witness, addr) || addr == "10.0.0.2:8008" }
+	for name, block := range map[string]func(*outageFixture){
+		"firewall":           func(r *outageFixture) { r.drops = dropsRESTAPI },
+		"client certificate": func(r *outageFixture) { r.rejectsTLS = true },
+	} {
+		withOutageFixture(t, func(r *outageFixture) {
+			r.dropPackets(dropsPrimary)
+			r.withLock(func() { block(r) })
+			time.Sleep(20 * time.Second)
+			r.node.ExpireLease(t, 1)
+			r.failOver()
+			time.Sleep(time.Hour)
+			r.withLock(func() { r.drops, r.rejectsTLS = dropsPrimary, false })
+			time.Sleep(2 * rejectionPause)
+			if outage, _, known := r.node.DemoCluster().Transitions[0].Outage(); known {
+				r.t.Errorf("%s: the history reports an outage of %s, which no witness has observed", name, outage)
+			}
+		})
+	}
+}
+
+func TestEarlierRejectionDoesNotProlongAnOutage(t *testing.T) {
+	withOutageFixture(t, func(r *outageFixture) {
+		r.withLock(func() { r.rejectsTLS = true })
+		time.Sleep(5 * time.Second)
+		r.withLock(func() { r.rejectsTLS = false })
+		from := r.dropPackets(dropsPrimary)
+		time.Sleep(10 * time.Second)
+		r.wantOutage(from, r.dropPackets(dropsNothing), 3*time.Second)
 	})
 }
 

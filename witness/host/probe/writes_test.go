@@ -91,7 +91,7 @@ func TestWriteOutageStartAndEndAreMeasured(t *testing.T) {
 	})
 }
 
-// With verify_client: required, Patroni logs a stack trace for each request without a client certificate.
+// With verify_client: required, Patroni 3.0 logs a stack trace for each request without a certificate.
 func TestRejectedPollsAreRare(t *testing.T) {
 	// This TLS record is a fatal alert of the type certificate_required (RFC 8446, section 6).
 	alert := []byte{21, 3, 3, 0, 2, 2, 116}

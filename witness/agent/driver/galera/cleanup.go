@@ -62,8 +62,8 @@ func (n *Node) retryCleanup(ctx context.Context, log *slog.Logger) {
 			return
 		}
 		if isFirstFailure := pause == commandPause; isFirstFailure {
-			log.Warn("the agent cannot check whether the next start of MariaDB would bootstrap a cluster, "+
-				"and will try again", "err", err)
+			log.Warn("the agent cannot check whether the next start of MariaDB would bootstrap a cluster. "+
+				"It will try again", "err", err)
 		}
 		retry.Sleep(ctx, pause)
 	}
