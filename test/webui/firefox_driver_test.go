@@ -243,9 +243,14 @@ func (f *firefox) returnFocusToPage() error {
 	if err := f.evaluateInWindow("tab.focus()"); err != nil {
 		return err
 	}
-	// Firefox starts the next Tab at the selection, which is still at the last element.
+	// Firefox 140 starts the next Tab at the selection, and Firefox 153 at the element that last had the focus.
 	return f.evaluate(`(async () => {
 		while (!document.hasFocus()) await new Promise(requestAnimationFrame)
+		const start = document.createElement('span'), container = document.querySelector('dialog[open]') ?? document.body
+		start.tabIndex = -1
+		container.prepend(start)
+		start.focus({preventScroll: true})
+		start.remove()
 		getSelection().removeAllRanges()
 	})()`, nil)
 }
