@@ -10,8 +10,8 @@ cd "$(dirname "$0")/.."
 : "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct)}"
 # This is the build cache for the released programs. release-check.sh uses a new one for each build.
 : "${BUILD_CACHE:=$($GO env GOCACHE)}"
-# nfpm is not in go.mod, because it depends on 200 modules. Its next version requires a newer Go.
-: "${NFPM:=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0}"
+# nfpm is not in go.mod, because it depends on 200 modules. It requires Go 1.27.4 or later.
+: "${NFPM:=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.49.1}"
 : "${CYCLONEDX:=github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0}"
 export SOURCE_DATE_EPOCH CGO_ENABLED=0 LC_ALL=C TZ=UTC PATH=$PATH:/usr/sbin:/sbin
 umask 022
