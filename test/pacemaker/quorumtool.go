@@ -70,6 +70,15 @@ func (n *Node) queryQdeviceStatus(ctx context.Context) (map[string]string, error
 	return status, nil
 }
 
+// WaitQdeviceConnected waits until the node's own corosync-qdevice reports that it is connected.
+func (n *Node) WaitQdeviceConnected(t testing.TB) {
+	t.Helper()
+	lab.Wait(t, waitTimeout, "the quorum device connection of "+n.Name, func(ctx context.Context) error {
+		status, err := n.queryQdeviceStatus(ctx)
+		return lab.ErrorUnless(status["State"] == "Connected", []any{status, err})
+	})
+}
+
 // WaitEcho returns just after the quorum device has answered a heartbeat of the node. If the device
 // becomes unreachable at that moment, the node takes the longest possible time to notice.
 func (n *Node) WaitEcho(t testing.TB) {

@@ -223,6 +223,11 @@ func checkRecoveryTimes(t *testing.T, killStep, out string, acked map[string]fun
 // a dry run of the plan passes. It returns the epoch (the promotion counter) of each database.
 func (r *fixture) waitUntilSettled(t *testing.T) map[string]uint64 {
 	r.admin.WaitUpToDate(t)
+	// For a moment after its restart, a witness still lists the sessions of its previous process. The
+	// dry run below would then pass, and the plan would be refused once those sessions have ended.
+	for _, n := range r.Nodes {
+		n.WaitQdeviceConnected(t)
+	}
 	r.waitUntilServedBy(t, "n1")
 	epochs := map[string]uint64{}
 	for _, d := range r.databases {
