@@ -202,9 +202,25 @@ func (r *testEnv) switchOverWithPlans(t *testing.T, primary, other *patroni.Memb
 			primary, other = other, primary
 		}
 	}
+	r.checkRestartsKeepManualPause(t, "named")
 	waitUntilHealthy()
 	primary.Host.KillAll(t)
 	r.waitForHAProxyRoute(t, other, slowPort)
+}
+
+// checkRestartsKeepManualPause restarts each witness while an operator has paused the database. A
+// witness replays its Raft log when it starts, and must not act on the earlier drains in that log.
+func (r *testEnv) checkRestartsKeepManualPause(t *testing.T, database string) {
+	r.runPgBouncerCommand(t, "PAUSE "+database)
+	for _, n := range r.Nodes {
+		n.Kill()
+		r.Start(t, n)
+		r.WaitUpToDate(t)
+		if !r.isPaused(t, database) {
+			t.Fatalf("the restart of %s has resumed the database %s", n.Name, database)
+		}
+	}
+	r.runPgBouncerCommand(t, "RESUME "+database)
 }
 
 // waitForPoolerRoute waits until a PgBouncer database leads to the member, without the help of a

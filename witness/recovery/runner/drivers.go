@@ -120,7 +120,13 @@ func (r *Runner) syncEndpoints(ctx context.Context, state *witness.State) {
 			})
 		}
 		if client, ok := opened.driver.(interface{ Run(context.Context) }); ok && opened.err == nil {
-			r.wg.Loop(endpointCtx, func() { client.Run(endpointCtx) })
+			r.wg.Loop(endpointCtx, func() {
+				select {
+				case <-r.firstQuorum:
+					client.Run(endpointCtx)
+				case <-endpointCtx.Done():
+				}
+			})
 		}
 	}
 	r.mu.Lock()

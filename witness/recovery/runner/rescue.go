@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -78,31 +79,52 @@ func (r *Runner) submitQueuedAborts(ctx context.Context, s *witness.State) bool 
 	return len(r.aborts) > 0
 }
 
+// openDrain is a drain that is open in this witness's state.
+type openDrain struct {
+	firstSeen time.Time
+	// This witness has ended the drain since it last had a quorum.
+	isEnded bool
+}
+
+// trackOpenDrains records when this witness first saw each open drain, and forgets all others.
+func (r *Runner) trackOpenDrains(v witness.View) {
+	drains := map[stepKey]*openDrain{}
+	for _, e := range v.State.OpenExecutions() {
+		for _, s := range e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin) {
+			key := stepKey{e.ID, s.ID}
+			drains[key] = cmp.Or(r.openDrains[key], &openDrain{firstSeen: time.Now()})
+			if v.NoQuorumFor == 0 {
+				drains[key].isEnded = false
+			}
+		}
+	}
+	r.openDrains = drains
+}
+
 // endDrainsWithoutLeader ends the drains of executions while this witness has no quorum, so that
 // clients do not stay blocked. It waits for leaderWaitTimeout first, unless the execution was
 // aborted on this witness. Each drain is ended once for each loss of the quorum.
 func (r *Runner) endDrainsWithoutLeader(ctx context.Context, v witness.View) {
 	if v.NoQuorumFor == 0 {
-		r.endedDrains = nil
 		return
 	}
-	for _, e := range v.State.OpenExecutions() {
-		for _, s := range e.StepsToUndo(recovery.StepDrain, recovery.DrainBegin) {
-			key := stepKey{e.ID, s.ID}
-			mayWaitForLeader := v.NoQuorumFor < leaderWaitTimeout && !r.HasQueuedAbort(e.ID)
-			if r.endedDrains[key] || mayWaitForLeader {
-				continue
-			}
-			if r.endedDrains == nil {
-				r.endedDrains = map[stepKey]bool{}
-			}
-			r.endedDrains[key] = true
-			input := v.State.StepInput(e, s, s.Started)
-			r.wg.Loop(ctx, func() {
-				r.endDrain(ctx, input, "resuming the client traffic that a recovery plan has paused. The plan "+
-					"cannot continue while the witnesses have no Raft leader")
-			})
+	for key, drain := range r.openDrains {
+		// A witness that replays its log or catches up has had no quorum for a long time, and passes
+		// briefly through states with drains that ended long ago. Ending those again would undo a
+		// newer drain, or an operator's own pause.
+		waited := min(v.NoQuorumFor, time.Since(drain.firstSeen))
+		mayWaitForLeader := waited < leaderWaitTimeout && !r.HasQueuedAbort(key.execution)
+		if drain.isEnded || mayWaitForLeader {
+			continue
 		}
+		drain.isEnded = true
+		e := v.State.Execution(key.execution)
+		s := e.Step(key.id)
+		input := v.State.StepInput(e, s, s.Started)
+		r.wg.Loop(ctx, func() {
+			r.endDrain(ctx, input, "resuming the client traffic that a recovery plan has paused. The plan "+
+				"cannot continue while the witnesses have no Raft leader")
+		})
 	}
 }
 

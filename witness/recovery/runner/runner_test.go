@@ -3,8 +3,10 @@ package runner
 import (
 	"context"
 	"log/slog"
+	"math"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -101,5 +103,66 @@ func TestAnAbortWithoutALeader(t *testing.T) {
 		n.SetLeader("w2")
 		must.Contain(t, calls(), "w2 hold end, w2 undo")
 		must.Equal(t, n.State().Execution(id).State, recovery.Aborted)
+	})
+}
+
+// A witness that replays its log has had no quorum for a long time, and passes through old states
+// in which a drain was open.
+func TestDrainInOutdatedStateIsNotEndedAtOnce(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
+		_, runners, calls := startBlockedPlan(t, n)
+		before := calls()
+		restarted := &Runner{
+			Env:             Env{Node: n.Witness("w3"), Log: slog.New(slog.DiscardHandler)},
+			Drivers:         runners["w2"].Drivers,
+			DecryptSettings: runners["w2"].DecryptSettings,
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer restarted.Wait()
+		defer cancel()
+		outdated := n.View()
+		outdated.NoQuorumFor = math.MaxInt64
+		restarted.Reconcile(ctx, outdated, nil)
+		must.Equal(t, calls(), before)
+
+		// If the witness gets no newer state, clients may really be blocked.
+		time.Sleep(leaderWaitTimeout)
+		for range 2 {
+			restarted.Reconcile(ctx, outdated, nil)
+		}
+		must.Equal(t, calls(), before+", w2 hold end")
+	})
+}
+
+// clientDriver is a driver that runs in the background, as a synthetic client does.
+type clientDriver struct {
+	driverFunc
+	isStarted atomic.Bool
+}
+
+func (d *clientDriver) Run(context.Context) { d.isStarted.Store(true) }
+
+// Until a witness has caught up after its start, its state can name a former primary.
+func TestClientsStartOnlyAfterTheFirstQuorum(t *testing.T) {
+	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
+		cfg := *n.State().Config
+		cfg.Endpoints = []recovery.EndpointSpec{{Name: "web", Driver: recovery.DriverWebhook}}
+		n.Must(t, witness.Configure{Config: cfg})
+		client := &clientDriver{}
+		open := func(Env, *recovery.EndpointSpec, map[string]string) (recovery.Driver, error) { return client, nil }
+		r := &Runner{
+			Env:             Env{Node: n.Witness("w2"), Log: slog.New(slog.DiscardHandler)},
+			Drivers:         map[string]Opener{recovery.DriverWebhook: open},
+			DecryptSettings: func(string, map[string]string) (map[string]string, error) { return nil, nil },
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer r.Wait()
+		defer cancel()
+		view := n.View()
+		for _, view.NoQuorumFor = range []time.Duration{math.MaxInt64, 0} {
+			r.Reconcile(ctx, view, nil)
+			synctest.Wait()
+			must.Equal(t, client.isStarted.Load(), view.NoQuorumFor == 0)
+		}
 	})
 }
