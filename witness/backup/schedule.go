@@ -32,6 +32,10 @@ type Scheduler struct {
 	Dir         string
 	ClusterName string // ClusterName is the name of the witness cluster, and the prefix of the file names.
 	State       func() *witness.State
+	// IsReplaying reports whether the state has not been current since the witness started. No backup
+	// is written or deleted meanwhile, because the state and its retention settings can be older
+	// than the existing backups.
+	IsReplaying func() bool
 	// Create returns a backup of the current state.
 	Create func() ([]byte, error)
 	Log    *slog.Logger
@@ -82,7 +86,9 @@ func (s *Scheduler) Run(ctx context.Context) error {
 // updates the status. Without a recipient key, backups are disabled. While no backup exists, the
 // time until the status becomes overdue is counted from started.
 func (s *Scheduler) backUpIfDue(now, started time.Time) {
-	spec, state := &s.State().Config.Backup, s.State()
+	isReplaying := s.IsReplaying() // This is read before the state, which may become current at any time.
+	state := s.State()
+	spec := &state.Config.Backup
 	if len(spec.Recipients) == 0 {
 		s.setStatus(Status{})
 		return
@@ -94,7 +100,7 @@ func (s *Scheduler) backUpIfDue(now, started time.Time) {
 		status.LastUpToDate = files[i].modTime
 	}
 	interval := spec.EffectiveInterval()
-	isDue := now.Sub(status.LastUpToDate) >= interval
+	isDue := !isReplaying && now.Sub(status.LastUpToDate) >= interval
 	mayRetry := now.Sub(s.lastAttempt).Abs() >= min(retryAfter, interval)
 	if err == nil && isDue && mayRetry {
 		s.lastAttempt = now
@@ -105,7 +111,7 @@ func (s *Scheduler) backUpIfDue(now, started time.Time) {
 		}
 		status.LastError = ""
 	}
-	if err == nil {
+	if err == nil && !isReplaying {
 		files, err = s.pruneBackups(spec, now)
 	}
 	if err != nil {

@@ -35,6 +35,7 @@ func TestSchedule(t *testing.T) {
 			Dir:         dir,
 			ClusterName: "c",
 			State:       l.State,
+			IsReplaying: func() bool { return false },
 			Log:         slog.New(slog.DiscardHandler),
 			Create: func() ([]byte, error) {
 				if broken.Load() {
@@ -109,7 +110,8 @@ func TestBackupsContinueAfterAClockJump(t *testing.T) {
 				if s == nil || c.restarts {
 					s = &Scheduler{
 						Dir: dir, ClusterName: "c", State: l.State, Log: slog.New(slog.DiscardHandler),
-						Create: func() ([]byte, error) { return []byte("x"), createErr },
+						Create:      func() ([]byte, error) { return []byte("x"), createErr },
+						IsReplaying: func() bool { return false },
 					}
 				}
 				must.Get(l.Apply(membership.RecordChange{Op: membership.OpDemote, Name: "x"}))(t)
@@ -127,4 +129,23 @@ func TestBackupsContinueAfterAClockJump(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The retention in an old snapshot may be shorter than the current one.
+func TestReplayingWitnessDeletesNoBackups(t *testing.T) {
+	l := memlog.New()
+	spec := witness.BackupSpec{Recipients: []string{testRecipient}, Keep: 1}
+	must.Get(l.Apply(witness.Configure{Config: witness.Config{Backup: spec}}))(t)
+	isReplaying := true
+	s := &Scheduler{Dir: t.TempDir(), ClusterName: "c", State: l.State, IsReplaying: func() bool { return isReplaying }}
+	for _, name := range []string{"c-1", "c-2", "c-3"} {
+		must.NoError(t, os.WriteFile(filepath.Join(s.Dir, name+fileSuffix), nil, 0o600))
+	}
+	now := time.Now().Add(time.Minute)
+	s.backUpIfDue(now, now)
+	must.Equal(t, s.Status().Copies, 3)
+
+	isReplaying = false
+	s.backUpIfDue(now, now)
+	must.Equal(t, s.Status().Copies, 1)
 }

@@ -131,6 +131,11 @@ func (n *Node) leaderContactAge() time.Duration {
 	return never
 }
 
+// IsReplaying reports whether the state has not been current since this witness started. Such a
+// state can be much older than what the witness knew before its restart, because the log after the
+// last snapshot is applied only when a leader confirms it.
+func (n *Node) IsReplaying() bool { return n.freshAt.Load() == nil && !n.IsLeader() }
+
 // CheckReplayed returns nil if the local state can be used to authenticate clients. It returns a
 // no-quorum error if a part of the log that this witness has not applied since its start may define
 // principals. Until that part is applied, a state without principals does not show that access

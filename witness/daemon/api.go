@@ -102,6 +102,7 @@ func (b httpBackend) NodeInfo() httpapi.NodeInfo {
 	info := httpapi.NodeInfo{
 		Name: b.Name(), Site: b.cfg.Site, Version: b.cfg.version, Role: "follower", Leader: leader,
 		Term: s.Term, Index: s.Index, ContactAge: b.ContactAge(), HeartbeatTimeout: b.cfg.Timing.Heartbeat,
+		IsReplaying: b.IsReplaying(),
 	}
 	switch {
 	case b.IsLeader():

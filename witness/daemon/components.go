@@ -211,6 +211,7 @@ func (p *components) openRecords() (err error) {
 		Dir:         backupDir,
 		ClusterName: cfg.Cluster,
 		State:       node.State,
+		IsReplaying: node.IsReplaying,
 		Create:      makeBackup,
 		Log:         p.log,
 	}

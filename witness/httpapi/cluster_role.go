@@ -68,8 +68,12 @@ func (a *API) checkMemberRole(ctx context.Context, in *roleMemberInput) (*roleOu
 
 // checkRole returns status 200 if the member, or any member, has the role, and 503 otherwise. It
 // uses the local state however old that is, unless the request or the cluster limits the age. A
-// witness that has lost its quorum must not take a healthy primary out of service.
+// witness that has lost its quorum must not take a healthy primary out of service. However, a
+// witness that has not caught up since its start confirms no role, because its state can name a
+// primary that it already knew to be replaced.
 func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error) {
+	node := a.backend.NodeInfo()
+	isReplaying := node.IsReplaying && (node.Leader == "" || a.backend.Barrier(ctx) != nil)
 	s := a.backend.State()
 	c := s.Cluster(in.Cluster)
 	if c == nil {
@@ -107,10 +111,16 @@ func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error)
 		}
 	}
 	out.Text = describeRoleCheck(c, in, &out)
-	if n := a.backend.NodeInfo(); limit > 0 && !n.HasQuorum && n.ContactAge > limit {
+	// The contact age in node is outdated if the witness has only just caught up.
+	hasLostQuorum := !node.IsReplaying && !node.HasQuorum
+	switch {
+	case isReplaying:
+		out.HasRole, out.Members = false, []string{}
+		out.Text = "this witness has not caught up with a quorum since it started, so it cannot confirm the role"
+	case limit > 0 && hasLostQuorum && node.ContactAge > limit:
 		out.HasRole = false
 		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Role checks "+
-			"fail after %s without a quorum", formatAge(n.ContactAge), limit)
+			"fail after %s without a quorum", formatAge(node.ContactAge), limit)
 	}
 	code := http.StatusOK
 	if !out.HasRole {

@@ -20,6 +20,8 @@ type NodeInfo struct {
 	HasQuorum  bool                   // HasQuorum reports whether that contact is recent enough to act on.
 	Witnesses  []adminapi.WitnessInfo // Witnesses lists all witnesses, including this one.
 
+	// IsReplaying is true until the state has been current once since the witness started.
+	IsReplaying bool
 	// HeartbeatTimeout is the time after which an unresponsive Raft leader is considered down.
 	HeartbeatTimeout time.Duration
 }
