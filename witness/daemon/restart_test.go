@@ -40,7 +40,9 @@ clusters: [{name: demo, kind: patroni, fencing: none, members: [{name: pg1, host
 	alone, _ := startWitness(t, c.nodes[0].cfg, discardLog)
 	waitFor(t, "the snapshot is loaded", func() bool { return alone.node.State().Cluster("demo") != nil })
 	got := responseText(t, "GET", alone.HTTPAddr+roleCheck, "", "")
-	if !strings.HasPrefix(got, "503") || !strings.Contains(got, "since it started") {
+	// The response must be an error, because the agent check would act on a negative result.
+	isError := strings.Contains(got, `"code":"no-quorum"`) && !strings.Contains(got, `"cluster"`)
+	if !strings.HasPrefix(got, "503") || !isError {
 		t.Errorf("the role check of the former primary returned %s", got)
 	}
 	// The witness's own scheduler ran before the snapshot was loaded, and now waits for a minute.
@@ -58,7 +60,7 @@ clusters: [{name: demo, kind: patroni, fencing: none, members: [{name: pg1, host
 		startWitness(t, n.cfg, discardLog)
 	}
 	waitFor(t, "the witness to catch up", func() bool { return !alone.node.IsStale() })
-	if got := responseText(t, "GET", alone.HTTPAddr+roleCheck, "", ""); strings.Contains(got, "since it started") {
+	if got := responseText(t, "GET", alone.HTTPAddr+roleCheck, "", ""); !strings.Contains(got, `"yes":false`) {
 		t.Errorf("the role check returned %s after the witness had caught up", got)
 	}
 }

@@ -68,12 +68,11 @@ func (a *API) checkMemberRole(ctx context.Context, in *roleMemberInput) (*roleOu
 
 // checkRole returns status 200 if the member, or any member, has the role, and 503 otherwise. It
 // uses the local state however old that is, unless the request or the cluster limits the age. A
-// witness that has lost its quorum must not take a healthy primary out of service. However, a
-// witness that has not caught up since its start confirms no role, because its state can name a
-// primary that it already knew to be replaced.
+// witness that has lost its quorum must not take a healthy primary out of service.
 func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error) {
-	node := a.backend.NodeInfo()
-	isReplaying := node.IsReplaying && (node.Leader == "" || a.backend.Barrier(ctx) != nil)
+	if err := a.checkCaughtUpSinceStart(ctx); err != nil {
+		return nil, err
+	}
 	s := a.backend.State()
 	c := s.Cluster(in.Cluster)
 	if c == nil {
@@ -111,22 +110,40 @@ func (a *API) checkRole(ctx context.Context, in *RoleInput) (*roleOutput, error)
 		}
 	}
 	out.Text = describeRoleCheck(c, in, &out)
-	// The contact age in node is outdated if the witness has only just caught up.
-	hasLostQuorum := !node.IsReplaying && !node.HasQuorum
-	switch {
-	case isReplaying:
-		out.HasRole, out.Members = false, []string{}
-		out.Text = "this witness has not caught up with a quorum since it started, so it cannot confirm the role"
-	case limit > 0 && hasLostQuorum && node.ContactAge > limit:
+	// IsReplaying can still be set for a moment after the witness has caught up.
+	n := a.backend.NodeInfo()
+	hasLostQuorum := !n.HasQuorum && !n.IsReplaying
+	if limit > 0 && hasLostQuorum && n.ContactAge > limit {
 		out.HasRole = false
 		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Role checks "+
-			"fail after %s without a quorum", formatAge(node.ContactAge), limit)
+			"fail after %s without a quorum", formatAge(n.ContactAge), limit)
 	}
 	code := http.StatusOK
 	if !out.HasRole {
 		code = http.StatusServiceUnavailable
 	}
 	return &roleOutput{Status: code, Body: out}, nil
+}
+
+// catchUpTimeout is shorter than the timeouts with which load balancers usually send role checks.
+const catchUpTimeout = 500 * time.Millisecond
+
+// checkCaughtUpSinceStart returns a no-quorum error unless the state has been current since the
+// witness started. Until then, the state can name a primary that the witness already knew to be
+// replaced. An error differs from a negative result: `witness-agent agent-check` then asks the other
+// witnesses, and takes no primary out of service.
+func (a *API) checkCaughtUpSinceStart(ctx context.Context) error {
+	n := a.backend.NodeInfo()
+	if !n.IsReplaying {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	if n.Leader != "" && a.backend.Barrier(ctx) == nil {
+		return nil
+	}
+	return errorf(entry.CodeNoQuorum, "this witness cannot confirm a role, because it has not caught up since it "+
+		"started. Use another witness, or start the witnesses that are down")
 }
 
 // newRoleMatcher returns a function that reports whether a member has the requested role and is

@@ -121,10 +121,9 @@ func (r *Runner) syncEndpoints(ctx context.Context, state *witness.State) {
 		}
 		if client, ok := opened.driver.(interface{ Run(context.Context) }); ok && opened.err == nil {
 			r.wg.Loop(endpointCtx, func() {
-				select {
-				case <-r.firstQuorum:
+				// PgBouncer's driver must not wait, because it needs its sessions to end a drain.
+				if _, isSynthetic := client.(syntheticClient); !isSynthetic || r.awaitFirstQuorum(endpointCtx) {
 					client.Run(endpointCtx)
-				case <-endpointCtx.Done():
 				}
 			})
 		}
@@ -137,6 +136,20 @@ func (r *Runner) syncEndpoints(ctx context.Context, state *witness.State) {
 		}
 	}
 	r.endpoints = next
+}
+
+// syntheticClient is a driver that sends test requests to the primary of its cluster.
+type syntheticClient interface {
+	Timeline() availability.Timeline
+}
+
+// awaitFirstQuorum waits until this witness has had a quorum. It returns false if ctx has ended.
+func (r *Runner) awaitFirstQuorum(ctx context.Context) bool {
+	select {
+	case <-r.firstQuorum:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }
 
 // isReusableFor reports whether e exists, was opened successfully, and has the driver and cluster
@@ -162,7 +175,7 @@ func (r *Runner) Timelines() map[string]availability.Timeline {
 	r.mu.Unlock()
 	out := map[string]availability.Timeline{}
 	for _, e := range endpoints {
-		if client, ok := e.driver.(interface{ Timeline() availability.Timeline }); ok && e.err == nil {
+		if client, ok := e.driver.(syntheticClient); ok && e.err == nil {
 			out[e.spec.Cluster] = client.Timeline()
 		}
 	}

@@ -31,8 +31,8 @@ type Runner struct {
 	runningSteps map[stepKey]context.CancelFunc
 	drainTargets map[stepKey]string // The result of drainTarget when each step was started.
 	openDrains   map[stepKey]*openDrain
-	// The background clients of the endpoints wait until firstQuorum is closed. Before that, the state
-	// can name a former primary or a replaced password.
+	// The synthetic clients wait until firstQuorum is closed. Before that, the state can name a former
+	// primary.
 	firstQuorum  chan struct{}
 	hasHadQuorum bool
 	wg           panics.Jobs
@@ -74,8 +74,14 @@ func (r *Runner) View(v witness.View) recovery.View {
 // endpoints and submits its queued aborts. The leader also runs the steps and proposes the commands
 // that are due. Any other witness stops its steps, and ends drains if the quorum is lost.
 func (r *Runner) Reconcile(ctx context.Context, v witness.View, propose func(entry.Command)) {
-	r.trackFirstQuorum(v)
+	if r.firstQuorum == nil {
+		r.firstQuorum = make(chan struct{})
+	}
 	r.syncEndpoints(ctx, v.State)
+	if v.NoQuorumFor == 0 && !r.hasHadQuorum {
+		r.hasHadQuorum = true
+		close(r.firstQuorum)
+	}
 	r.trackOpenDrains(v)
 	isLeader, view := r.Node.IsLeader(), r.View(v)
 	aborting := r.submitQueuedAborts(ctx, v.State)
@@ -93,17 +99,6 @@ func (r *Runner) Reconcile(ctx context.Context, v witness.View, propose func(ent
 		group.Go(func() { propose(cmd) })
 	}
 	group.Wait()
-}
-
-// trackFirstQuorum closes r.firstQuorum when the view has a quorum for the first time.
-func (r *Runner) trackFirstQuorum(v witness.View) {
-	if r.firstQuorum == nil {
-		r.firstQuorum = make(chan struct{})
-	}
-	if v.NoQuorumFor == 0 && !r.hasHadQuorum {
-		r.hasHadQuorum = true
-		close(r.firstQuorum)
-	}
 }
 
 // IsUnused reports whether [Runner.Reconcile] has nothing to do until the state changes.

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/service/availability"
 )
 
 // startBlockedPlan starts a plan that drains clients and then calls a hook, which hangs on w1. It
@@ -134,22 +135,31 @@ func TestDrainInOutdatedStateIsNotEndedAtOnce(t *testing.T) {
 	})
 }
 
-// clientDriver is a driver that runs in the background, as a synthetic client does.
-type clientDriver struct {
+// backgroundDriver is a driver that runs in the background, like that of PgBouncer.
+type backgroundDriver struct {
 	driverFunc
 	isStarted atomic.Bool
 }
 
-func (d *clientDriver) Run(context.Context) { d.isStarted.Store(true) }
+func (d *backgroundDriver) Run(context.Context) { d.isStarted.Store(true) }
+
+// syntheticDriver is a driver with a synthetic client.
+type syntheticDriver struct{ backgroundDriver }
+
+func (*syntheticDriver) Timeline() (none availability.Timeline) { return none }
 
 // Until a witness has caught up after its start, its state can name a former primary.
-func TestClientsStartOnlyAfterTheFirstQuorum(t *testing.T) {
+func TestSyntheticClientsStartOnlyAfterTheFirstQuorum(t *testing.T) {
 	memlog.RunInVirtualTime(t, func(t *testing.T, n *memlog.Node) {
 		cfg := *n.State().Config
-		cfg.Endpoints = []recovery.EndpointSpec{{Name: "web", Driver: recovery.DriverWebhook}}
+		cfg.Endpoints = []recovery.EndpointSpec{
+			{Name: "client", Driver: recovery.DriverWebhook}, {Name: "pooler", Driver: recovery.DriverWebhook},
+		}
 		n.Must(t, witness.Configure{Config: cfg})
-		client := &clientDriver{}
-		open := func(Env, *recovery.EndpointSpec, map[string]string) (recovery.Driver, error) { return client, nil }
+		client, pooler := &syntheticDriver{}, &backgroundDriver{}
+		open := func(_ Env, spec *recovery.EndpointSpec, _ map[string]string) (recovery.Driver, error) {
+			return map[string]recovery.Driver{"client": client, "pooler": pooler}[spec.Name], nil
+		}
 		r := &Runner{
 			Env:             Env{Node: n.Witness("w2"), Log: slog.New(slog.DiscardHandler)},
 			Drivers:         map[string]Opener{recovery.DriverWebhook: open},
@@ -163,6 +173,7 @@ func TestClientsStartOnlyAfterTheFirstQuorum(t *testing.T) {
 			r.Reconcile(ctx, view, nil)
 			synctest.Wait()
 			must.Equal(t, client.isStarted.Load(), view.NoQuorumFor == 0)
+			must.Equal(t, pooler.isStarted.Load(), true)
 		}
 	})
 }
