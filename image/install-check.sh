@@ -27,7 +27,7 @@ dpkg -i ./quorate_*_"$arch".deb ./quorate-agent_*_"$arch".deb >/dev/null
 [ "$(stat -c %U:%a /var/lib/quorate)" = quorate:700 ] || fail "the data directory has the wrong owner or mode"
 pgrep -x witnessd -u quorate >/dev/null && fail "the package has started the witness"
 for program in witnessd witnessctl witness-vmfence witness-bgp witness-agent fence_witness; do $program --version; done
-/usr/lib/ocf/resource.d/quorate/lease meta-data | grep -q '<resource-agent name="lease"'
+/usr/lib/ocf/resource.d/quorate/lease meta-data | grep '<resource-agent name="lease"' >/dev/null
 man -w witnessctl-doctor witness-agent witness-agent-run fence_witness witnessd witness-vmfence witness-bgp >/dev/null
 
 print_step "creating a cluster of one witness"
@@ -54,7 +54,9 @@ pid=
 print_step "removing and purging the packages, which must keep the Raft log"
 dpkg --remove quorate quorate-agent >/dev/null
 [ ! -e /usr/bin/witnessd ] || fail "witnessd was not removed"
-dpkg --purge quorate | grep -q "Kept /var/lib/quorate" || fail "the purge did not report the files that it kept"
+# With -q, grep would exit at the first match, and the package's script could die of SIGPIPE.
+dpkg --purge quorate | grep "Kept /var/lib/quorate" >/dev/null ||
+	fail "the purge did not report the files that it kept"
 [ -e /var/lib/quorate/node.json ] || fail "the purge removed the data of the witness"
 [ ! -e /etc/default/witnessd ] || fail "the purge did not remove /etc/default/witnessd"
 print_step "the packages passed all checks"
