@@ -45,17 +45,20 @@ func (m *vm) startProxy(t *testing.T) string {
 	return s.URL
 }
 
-// newCtlRunner returns a function that runs witnessctl against the machine, with the operator's
-// certificate from clientDir. That function returns the combined output.
+// newCtlRunner waits until the machine's API responds. It returns a function that runs witnessctl
+// against the machine with the operator's certificate from clientDir, and returns the combined output.
 func (m *vm) newCtlRunner(t *testing.T, clientDir string) func(args ...string) (string, error) {
 	t.Helper()
 	proxy, program := m.startProxy(t), buildWitnessctl(t)
-	return func(args ...string) (string, error) {
+	ctl := func(args ...string) (string, error) {
 		cmd := exec.CommandContext(t.Context(), program, args...)
 		cmd.Env = append(os.Environ(), "HTTPS_PROXY="+proxy, "QUORATE_CONFIG="+filepath.Join(clientDir, "client.yaml"))
 		out, err := cmd.CombinedOutput()
 		return usererror.Unwrap(string(out)), err
 	}
+	// Just after the boot, a busy emulated CPU can take longer for a TLS handshake than witnessctl waits.
+	mustPoll(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
+	return ctl
 }
 
 func copyAndClose(to, from net.Conn) {
@@ -83,8 +86,6 @@ func TestUpdate(t *testing.T) {
 	m := startVM(t, disk, guestIP)
 	m.waitForConsole("this witness is now the Raft leader")
 	ctl := m.newCtlRunner(t, client)
-	// A busy emulated CPU takes seconds to accept the first connection.
-	mustPoll(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
 	upgrade := func(file string, more ...string) (string, error) {
 		return ctl(append([]string{"appliance", "upgrade", "--image", file}, more...)...)
 	}
@@ -133,7 +134,6 @@ func TestUpdateThatDoesNotLoad(t *testing.T) {
 	m := startVM(t, disk, guestIP)
 	m.waitForConsole("this witness is now the Raft leader")
 	ctl := m.newCtlRunner(t, client)
-	mustPoll(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
 	out, err := ctl("appliance", "upgrade", "--image", pub.signUpdate(system), "--timeout", "1s")
 	if err == nil || !strings.Contains(out, "is starting it") {
 		t.Fatalf("the upgrade did not start: %s, %v", out, err)
@@ -168,14 +168,13 @@ func TestUpdateThatHangs(t *testing.T) {
 	disk, client := flashWitness(t, pub.newAppliance("v9.1.0"))
 	m := startVM(t, disk, guestIP)
 	m.waitForConsole("this witness is now the Raft leader")
-	ctl := m.newCtlRunner(t, client)
 	for _, tt := range []struct {
 		file, sign string
 	}{
 		{pub.buildUpdate(stuck), "faultinjector: hang: <nil>"},
 		{pub.buildUpdate(unresponsive), "quorate v9.3.0 is starting"},
 	} {
-		mustPoll(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
+		ctl := m.newCtlRunner(t, client) // This waits for the API again after each rollback.
 		if out, err := ctl("appliance", "upgrade", "--image", tt.file, "--timeout", "1s"); err == nil ||
 			!strings.Contains(out, "is starting it") {
 			t.Fatalf("%s, %v", out, err)
@@ -186,7 +185,7 @@ func TestUpdateThatHangs(t *testing.T) {
 		m.waitForConsole("quorate v9.1.0 is starting")
 		m.waitForConsole("this witness is now the Raft leader")
 	}
-	expectEvents(t, ctl,
+	expectEvents(t, m.newCtlRunner(t, client),
 		"installed version 9.2.0", "automatically rolled back to version 9.1.0",
 		"installed version 9.3.0", "automatically rolled back to version 9.1.0")
 }
