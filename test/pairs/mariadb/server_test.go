@@ -59,7 +59,8 @@ func templateDataDir(t testing.TB) string {
 				"GRANT ALL ON shop.* TO app@localhost;\n")
 		lab.LocalHost(t).Run(t, "mariadb-install-db",
 			"--defaults-file="+lab.WriteFile(t, templateDB.dir, "my.cnf", "[mariadbd]\n"+smallServerOptions),
-			"--user=root", "--datadir="+templateDB.dir+"/data", "--skip-test-db", "--extra-file="+more)
+			"--user=root", "--datadir="+templateDB.dir+"/data", "--tmpdir="+templateDB.dir,
+			"--skip-test-db", "--extra-file="+more)
 	})
 	return templateDB.dir + "/data"
 }

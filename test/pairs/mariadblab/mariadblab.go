@@ -47,9 +47,10 @@ CREATE TABLE shop.t (n BIGINT PRIMARY KEY);
 CREATE USER app@localhost;
 GRANT ALL ON shop.* TO app@localhost;
 `)
+	// Each server needs its own tmpdir, because a starting server deletes all temporary tables there.
 	lab.LocalHost(t).Run(t, "mariadb-install-db",
 		"--defaults-file="+lab.WriteFile(t, m.Dir, "install.cnf", "[mariadbd]\n"+smallServer),
-		"--user=root", "--datadir="+m.Dir+"/data", "--skip-test-db", "--extra-file="+schema)
+		"--user=root", "--datadir="+m.Dir+"/data", "--tmpdir="+m.Dir, "--skip-test-db", "--extra-file="+schema)
 	lab.WriteFile(t, m.Dir, "my.cnf", lab.ReadExample(t, "mariadb/90-pair.cnf")+smallServer+fmt.Sprintf(`user = root
 datadir = %s/data
 tmpdir = %[1]s

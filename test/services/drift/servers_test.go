@@ -112,7 +112,8 @@ func TestMariaDB(t *testing.T) {
 	p := newPair(t)
 	for i, h := range p.hosts {
 		options := []string{
-			"--no-defaults", "--user=root", "--datadir=" + p.dirs[i] + "/data", "--innodb-log-file-size=4M",
+			"--no-defaults", "--user=root", "--datadir=" + p.dirs[i] + "/data", "--tmpdir=" + p.dirs[i],
+			"--innodb-log-file-size=4M",
 		}
 		h.Run(t, append([]string{"mariadb-install-db"}, append(options, "--skip-test-db")...)...)
 		socket := filepath.Join(p.dirs[i], "socket")
