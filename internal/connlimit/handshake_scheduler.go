@@ -36,10 +36,16 @@ const (
 	// maxHarmlessDelay is the longest delay that causes no pause. A request passes through several
 	// such delays, and must still be answered well within a second.
 	maxHarmlessDelay = 60 * time.Millisecond
-	// pauseFactor is the length of a pause, as a multiple of the delay that caused it.
-	pauseFactor = 9
-	// maxPause is shorter than maxHandshakeWait, so that a waiting handshake can outlast a pause.
-	maxPause = time.Second
+	// excessPauseFactor is the length of a pause, as a multiple of the delay that caused it.
+	excessPauseFactor = 9
+	// maxExcessPause is shorter than maxHandshakeWait, so that a waiting handshake can outlast a pause.
+	maxExcessPause = time.Second
+
+	// maxHarmlessBacklog is the number of waiting regular handshakes that causes no pause.
+	maxHarmlessBacklog = 16
+	// backlogPause covers one whole period of a CPU quota, which is 100 ms by default. It is short,
+	// because the clients of a failed witness depend on their new connections.
+	backlogPause = 150 * time.Millisecond
 )
 
 var errNoTurn = fmt.Errorf("the witness had no CPU time left for the TLS handshake: %w", os.ErrDeadlineExceeded)
@@ -48,7 +54,7 @@ var errNoTurn = fmt.Errorf("the witness had no CPU time left for the TLS handsha
 //
 // A handshake costs far more CPU time than a request, and any client can start one. If all
 // handshakes ran at once, a flood of them would delay Raft heartbeats and lease renewals by seconds.
-// The scheduler therefore applies three rules:
+// The scheduler therefore applies four rules:
 //
 //   - Only a few handshakes compute at the same time, and the clients take turns.
 //   - A client's first few handshakes in each second are regular, and its others are excess. Regular
@@ -56,6 +62,9 @@ var errNoTurn = fmt.Errorf("the witness had no CPU time left for the TLS handsha
 //   - Excess handshakes pause whenever the process is short of CPU time. Without the pauses, they
 //     would use up the CPU quota of a container, and the kernel would then stop the whole process
 //     for most of each quota period.
+//   - New regular handshakes pause briefly if the process is short of CPU time while many of them are
+//     waiting. That happens after a stall, when all clients call further witnesses. The pause lets
+//     their first requests finish, so that they need no more connections.
 //
 // With enough CPU time, the scheduler rejects no handshake at any rate. The zero value is ready for
 // use. See [Limiter.ServerHandshake].
@@ -69,11 +78,16 @@ type HandshakeScheduler struct {
 	mu              sync.Mutex
 	running         int
 	regular, excess turnQueue
-	isExcessPaused  bool
-	// isPacing is set while paceExcess runs, and lastExcess is when an excess handshake last asked
-	// for a turn.
-	isPacing   bool
-	lastExcess time.Time
+	// backlog counts the regular handshakes that are waiting for a turn.
+	backlog                   int
+	excessPacer, backlogPacer pacer
+}
+
+// pacer is the state of the goroutine that pauses one class of handshakes. The scheduler's lock
+// protects it.
+type pacer struct {
+	isRunning, isPaused bool
+	lastNeeded          time.Time
 }
 
 // turnQueue holds one channel for each waiting handshake, which is closed when it gets a turn.
@@ -141,6 +155,9 @@ func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest
 	}
 	s.mu.Lock()
 	wasWaiting := leaveQueue()
+	if wasWaiting && !request.isExcess {
+		s.backlog--
+	}
 	s.mu.Unlock()
 	if !wasWaiting {
 		s.passTurn() // The turn was granted at the same moment.
@@ -154,15 +171,19 @@ func (s *HandshakeScheduler) enqueue(request *turnRequest, granted chan struct{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.grantTurns()
-	if !request.isExcess {
-		return s.regular.push(request, granted)
+	if request.isExcess {
+		s.startPacing(&s.excessPacer, excessPauseAfter)
+		return s.excess.push(request, granted)
 	}
-	s.lastExcess = time.Now()
-	if !s.isPacing {
-		s.isPacing = true
-		panics.Go(s.paceExcess)
+	s.backlog++
+	if s.backlog > maxHarmlessBacklog {
+		s.startPacing(&s.backlogPacer, func(time.Duration) time.Duration { return backlogPause })
 	}
-	return s.excess.push(request, granted)
+	return s.regular.push(request, granted)
+}
+
+func excessPauseAfter(delay time.Duration) time.Duration {
+	return min(excessPauseFactor*delay, maxExcessPause)
 }
 
 // startTurn returns the function that ends a granted turn. The turn also ends after maxTurn. A long
@@ -193,10 +214,7 @@ func (s *HandshakeScheduler) passTurn() {
 // grantTurns gives the free turns to waiting handshakes. The caller must hold s.mu.
 func (s *HandshakeScheduler) grantTurns() {
 	for s.running < s.Concurrency {
-		granted, ok := s.regular.pop()
-		if !ok && !s.isExcessPaused {
-			granted, ok = s.excess.pop()
-		}
+		granted, ok := s.popNext()
 		if !ok {
 			return
 		}
@@ -205,32 +223,59 @@ func (s *HandshakeScheduler) grantTurns() {
 	}
 }
 
-// paceExcess pauses the excess handshakes whenever a timer is very late. After each pause they run
-// for at least delayCheckInterval, so they continue even if other programs cause the delay.
-// paceExcess returns when no excess handshake has arrived for a while, so that an idle process has
-// no timer.
-func (s *HandshakeScheduler) paceExcess() {
-	for s.continuePacing() {
+// popNext removes the next handshake that is not paused from its queue. The caller must hold s.mu.
+func (s *HandshakeScheduler) popNext() (granted chan struct{}, ok bool) {
+	isBacklogPaused := s.backlogPacer.isPaused && s.backlog > maxHarmlessBacklog
+	if isBacklogPaused {
+		granted, ok = s.regular.started.pop()
+	} else {
+		granted, ok = s.regular.pop()
+	}
+	if ok {
+		s.backlog--
+		return granted, true
+	}
+	if isBacklogPaused || s.excessPacer.isPaused {
+		return nil, false
+	}
+	return s.excess.pop()
+}
+
+// startPacing makes sure that p runs for at least maxHandshakeWait from now. pauseAfter returns the
+// length of the pause that a delay causes. The caller must hold s.mu.
+func (s *HandshakeScheduler) startPacing(p *pacer, pauseAfter func(delay time.Duration) time.Duration) {
+	p.lastNeeded = time.Now()
+	if !p.isRunning {
+		p.isRunning = true
+		panics.Go(func() { s.pace(p, pauseAfter) })
+	}
+}
+
+// pace pauses the handshakes of p whenever a timer is very late. After each pause they run for at
+// least delayCheckInterval, so they continue even if other programs cause the delay. pace returns
+// when it has not been needed for a while, so that an idle process has no timer.
+func (s *HandshakeScheduler) pace(p *pacer, pauseAfter func(delay time.Duration) time.Duration) {
+	for s.continuePacing(p) {
 		due := time.Now().Add(delayCheckInterval)
 		time.Sleep(delayCheckInterval)
 		if delay := time.Since(due); delay > maxHarmlessDelay {
-			s.setExcessPaused(true)
-			time.Sleep(min(pauseFactor*delay, maxPause))
-			s.setExcessPaused(false)
+			s.setPaused(p, true)
+			time.Sleep(pauseAfter(delay))
+			s.setPaused(p, false)
 		}
 	}
 }
 
-func (s *HandshakeScheduler) continuePacing() bool {
+func (s *HandshakeScheduler) continuePacing(p *pacer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.isPacing = time.Since(s.lastExcess) < maxHandshakeWait
-	return s.isPacing
+	p.isRunning = time.Since(p.lastNeeded) < maxHandshakeWait
+	return p.isRunning
 }
 
-func (s *HandshakeScheduler) setExcessPaused(isPaused bool) {
+func (s *HandshakeScheduler) setPaused(p *pacer, isPaused bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.isExcessPaused = isPaused
+	p.isPaused = isPaused
 	s.grantTurns()
 }

@@ -74,7 +74,8 @@ func withHandshakeFixture(t *testing.T, test func(t *testing.T, f *handshakeFixt
 		_, hasExcess := s.excess.pop()
 		must.Equal(t, s.running, 0, "as the number of turns in an idle scheduler")
 		must.Equal(t, hasRegular || hasExcess, false, "for a waiting handshake in an idle scheduler")
-		must.Equal(t, s.isPacing, false, "for the timer of an idle scheduler")
+		must.Equal(t, s.backlog, 0, "as the backlog of an idle scheduler")
+		must.Equal(t, s.excessPacer.isRunning || s.backlogPacer.isRunning, false, "for a timer of an idle scheduler")
 	})
 }
 
@@ -176,9 +177,9 @@ func TestBlockedHandshakeLosesItsTurn(t *testing.T) {
 	})
 }
 
-func TestOnlyExcessHandshakesPause(t *testing.T) {
+func TestExcessHandshakesPause(t *testing.T) {
 	withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
-		f.Handshakes.setExcessPaused(true)
+		f.Handshakes.setPaused(&f.Handshakes.excessPacer, true)
 		for n := range 100 {
 			f.startHandshake(fmt.Sprintf("198.51.100.%d:1", n+1), 0)
 		}
@@ -186,10 +187,37 @@ func TestOnlyExcessHandshakesPause(t *testing.T) {
 		f.mu.Lock()
 		must.Equal(t, len(f.completed), regularBurst+1, "as the number of handshakes during the pause")
 		f.mu.Unlock()
-		f.Handshakes.setExcessPaused(false)
+		f.Handshakes.setPaused(&f.Handshakes.excessPacer, false)
 		f.running.Wait()
 		must.Equal(t, len(f.completed), 101, "as the number of handshakes after the pause")
 	})
+}
+
+// The pause of a backlog stops neither a few new handshakes, nor one that has already cost CPU time.
+func TestOnlyALargeBacklogPauses(t *testing.T) {
+	for waiting, wantCompleted := range map[int]int{maxHarmlessBacklog: maxHarmlessBacklog, maxHarmlessBacklog + 1: 0} {
+		withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+			started, _ := f.connect("192.0.2.1:1")
+			defer started.finish()
+			must.Get(started.Read(make([]byte, 1)))(t)
+			must.Get(started.Write(nil))(t)
+			for n := range waiting {
+				f.startHandshake(fmt.Sprint("192.0.2.1:", n+2), 0)
+			}
+			f.Handshakes.setPaused(&f.Handshakes.backlogPacer, true)
+			began := time.Now()
+			must.Get(started.Read(make([]byte, 1)))(t)
+			must.Equal(t, time.Since(began), 0, "as the wait of the started handshake")
+			started.releaseTurn()
+			synctest.Wait()
+			f.mu.Lock()
+			must.Equal(t, len(f.completed), wantCompleted, "as the number of handshakes during the pause")
+			f.mu.Unlock()
+			f.Handshakes.setPaused(&f.Handshakes.backlogPacer, false)
+			f.running.Wait()
+			must.Equal(t, len(f.completed), waiting, "as the number of handshakes after the pause")
+		})
+	}
 }
 
 func TestStartedHandshakeGoesFirstForAFewTurns(t *testing.T) {
