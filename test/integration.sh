@@ -182,9 +182,9 @@ esac
 
 # Each of these tests runs alone after all other parts, because the load of those parts would make it fail. The
 # first three use all CPU cores and check that no lease expires. The emulated appliance needs a whole core,
-# and the last two tests compare latencies or CPU use at different times.
+# and the last three tests compare latencies or CPU use at different times.
 exclusive_tests='TestTenantsDoNotAffectFailover|TestTenantFloodsOnSlowWitnesses|TestManyLeases'
-exclusive_tests="$exclusive_tests|TestAppliance|TestBenchGalera|TestRecoveryFromOverload"
+exclusive_tests="$exclusive_tests|TestAppliance|TestBenchGalera|TestRecoveryFromOverload|TestLeaderHangsWithLimitedCPU"
 
 # list_parts PEERS PATTERN PACKAGES prints one line "RANK PEERS PACKAGE TESTS" for each part. Parts
 # with a lower rank start first. The parts contain only integration tests, because `make test` runs

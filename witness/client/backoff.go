@@ -53,8 +53,10 @@ type slowResponse struct {
 //     connection, and a new TLS handshake costs a witness more than the request does.
 //   - While a request waits on a new connection, no other connection to that witness is opened for
 //     up to [Backoff.MaxExtraWait].
+//   - While requests wait on new connections to a majority of the witnesses, a repeated request opens
+//     no connection. After [Backoff.MaxExtraWait], that limit rises to the number of witnesses.
 //
-// The last two rules can cost a round of calls if the connections break silently. They apply only if
+// The last three rules can cost a round of calls if the connections break silently. They apply only if
 // [Backoff.MaxExtraWait] is at least twice [Options.HedgeDelay] for each witness.
 //
 // Severely overloaded witnesses accept connections, but send no response and thus no report. Once
@@ -73,6 +75,7 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 	var attempts atomic.Int64
 	var hasConnected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { hasConnected.Store(true) }})
+	hedged := &hedgedCall{witnesses: len(*urls), lateAt: began.Add(backoff.MaxExtraWait)}
 	call := func(witness string) ([]byte, error) {
 		isFirstRepeat := attempts.Add(1) == int64(len(*urls)+1)
 		if isNetworkSilent := !hasConnected.Load() && !hasResponse(); isFirstRepeat && isNetworkSilent {
@@ -83,6 +86,7 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 			return c.callWitness(ctx, witness, r, 0)
 		}
 		paced := &pacedRequest{pacer: c.pacers[witness], interval: backoff.MaxExtraWait}
+		hedged.add(paced)
 		body, err := c.callAndKeepConnection(ctx, witness, r, paced)
 		// A connection that has failed says nothing about the next one, and the caller may still be in time.
 		if hasFailed := err != nil && ctx.Err() == nil; hasFailed && !isPastDeadline {

@@ -232,11 +232,23 @@ func TestKeptConnectionsBreakTogether(t *testing.T) {
 	})
 }
 
-// Only the first witness gets a second request, because its old connection may have broken.
+// The first witness needs no second connection, because the other two form a majority.
 func TestRequestOnNewConnectionIsNotRepeatedSoon(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(1900*time.Millisecond, false)
-		must.Equal(t, w.call(0), callResult{took: 1900 * time.Millisecond, requests: 4, connections: 3})
+		result := w.call(0)
+		must.Equal(t, result.took, 1900*time.Millisecond, "as the time until the first witness responded")
+		must.Equal(t, result.connections, 2, "as the number of new connections")
+	})
+}
+
+// The old connection to the first witness breaks, and only that witness can respond in time.
+func TestOldConnectionIsReplacedWhileAMajorityIsSlow(t *testing.T) {
+	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		w.fail(1)
+		w.fail(2)
+		w.generation.Add(1)
+		must.Equal(t, w.call(0).took, maxExtraWait, "as the time until a repeated request succeeded")
 	})
 }
 
@@ -245,7 +257,7 @@ func TestRequestOnNewConnectionIsRepeatedLater(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(time.Hour, false)
 		time.AfterFunc(time.Second, func() { w.set(0, false) })
-		must.Equal(t, w.call(0).took, hedgeDelay+maxExtraWait, "as the time until a repeated request succeeded")
+		must.Equal(t, w.call(0).took, maxExtraWait, "as the time until a repeated request succeeded")
 	})
 }
 
@@ -271,7 +283,7 @@ func TestConcurrentCallsOpenFewConnections(t *testing.T) {
 func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(time.Hour, false)
-		must.Equal(t, w.call(0).requests, 10, "as the number of requests in the first call")
+		must.Equal(t, w.call(0).requests, 4, "as the number of requests in the first call")
 		must.Equal(t, w.call(0).requests, 2, "as the number of requests in the second call")
 		w.set(0, false)
 		w.fail(2) // The two timeouts have moved this witness to the front.

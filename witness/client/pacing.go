@@ -46,11 +46,55 @@ func (p *connectionPacer) tryBlockFor(d time.Duration) bool {
 	return true
 }
 
-// pacedRequest is one request that obeys the pacer of its witness.
+// hedgedCall holds the requests of one call, and limits the connections for the repeated ones.
+//
+// Every quorum includes a witness of any majority, and a witness retries a request by itself after an
+// election. If requests are waiting on new connections to a majority, another connection therefore
+// helps only if those have broken as well. That is rare, whereas the TLS handshakes of many clients
+// can turn a short stall of the witnesses into a long overload.
+type hedgedCall struct {
+	witnesses int
+	// lateAt is when the limit rises, in case the new connections have broken.
+	lateAt time.Time
+
+	mu       sync.Mutex
+	requests []*pacedRequest
+}
+
+// add records a request of the call.
+func (c *hedgedCall) add(r *pacedRequest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r.call, r.isRepeat = c, len(c.requests) >= c.witnesses
+	c.requests = append(c.requests, r)
+}
+
+// allowsConnectionForRepeat reports whether a repeated request may open a connection now.
+func (c *hedgedCall) allowsConnectionForRepeat() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	waiting := 0
+	for _, r := range c.requests {
+		if r.hasNewConnection.Load() && !r.hasEnded.Load() {
+			waiting++
+		}
+	}
+	majority := c.witnesses/2 + 1
+	if time.Now().Before(c.lateAt) {
+		return waiting < majority
+	}
+	return waiting < max(c.witnesses, majority+1)
+}
+
+// pacedRequest is one request that obeys the pacer of its witness and the limit of its call.
 type pacedRequest struct {
 	pacer    *connectionPacer
 	interval time.Duration // interval is how long a new connection blocks further ones at most.
+	call     *hedgedCall
+	isRepeat bool // isRepeat is set if the call has already sent a request to the same witness.
 
+	// hasNewConnection is set once the witness has accepted a connection that this request opened.
+	hasNewConnection                          atomic.Bool
 	hasConnection, hasBlockedOthers, hasEnded atomic.Bool
 }
 
@@ -61,6 +105,7 @@ type pacedRequestKey struct{}
 func (r *pacedRequest) attach(ctx context.Context) context.Context {
 	return httptrace.WithClientTrace(context.WithValue(ctx, pacedRequestKey{}, r), &httptrace.ClientTrace{
 		TLSHandshakeStart: func() {
+			r.hasNewConnection.Store(true)
 			r.hasBlockedOthers.Store(true)
 			r.pacer.blockFor(r.interval)
 		},
@@ -85,7 +130,8 @@ func (r *pacedRequest) unblockOthers() {
 // waitForTurn waits until the request may open a connection. Meanwhile, the transport can give the
 // request a connection that has become idle.
 func (r *pacedRequest) waitForTurn() error {
-	if r.pacer.tryBlockFor(0) {
+	isAllowedByCall := func() bool { return !r.isRepeat || r.call.allowsConnectionForRepeat() }
+	if isAllowedByCall() && r.pacer.tryBlockFor(0) {
 		return nil
 	}
 	for {
@@ -94,7 +140,7 @@ func (r *pacedRequest) waitForTurn() error {
 			return errDialNotNeeded
 		}
 		// Other requests may be waiting too, and only one of them gets this turn.
-		if r.pacer.tryBlockFor(r.interval) {
+		if isAllowedByCall() && r.pacer.tryBlockFor(r.interval) {
 			r.hasBlockedOthers.Store(true)
 			return nil
 		}

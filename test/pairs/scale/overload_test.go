@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ import (
 // healthy primaries expire.
 //
 // The CPU limits are multiples of what the witnesses use before the overload, so that the test does
-// not depend on the speed of the machine.
+// not depend on the speed of the machine. That speed must not change much during the test.
 func TestRecoveryFromOverload(t *testing.T) {
 	const (
 		normalLimit   = 2
@@ -54,6 +55,23 @@ func TestRecoveryFromOverload(t *testing.T) {
 			c.checkNoLeaseWasLost(t)
 		})
 	}
+}
+
+// TestLeaderHangsWithLimitedCPU checks that the measures against an overload do not keep the agents
+// from reaching the remaining witnesses. A third of the agents depend on new connections then.
+func TestLeaderHangsWithLimitedCPU(t *testing.T) {
+	const limit = 3 // Two witnesses must then do the work of three.
+	witnesses := startWitnesses(t)
+	clusters := layout{pairs: 160, leasesPerPair: 1}
+	clusters.dialFrom = func(local string) dialFunc { return dialFromLoopback(witnesses, local) }
+	c := startMembers(t, witnesses, clusters)
+	leader := witnesses.WaitLeader(t)
+	prepareCPULimit(t, witnesses)(limit)
+	lab.Sleep(t, leaseTTL/2)
+	leader.Signal(syscall.SIGSTOP)
+	defer leader.Signal(syscall.SIGCONT)
+	lab.Sleep(t, 2*leaseTTL)
+	c.checkNoLeaseWasLost(t)
 }
 
 // checkNoLeaseWasLost fails the test if a session has ended or a primary had to be demoted.
