@@ -41,7 +41,7 @@ const (
 	// maxExcessPause is shorter than maxHandshakeWait, so that a waiting handshake can outlast a pause.
 	maxExcessPause = time.Second
 
-	// maxHarmlessBacklog is the number of waiting regular handshakes that causes no pause.
+	// maxHarmlessBacklog is the largest number of waiting regular handshakes that causes no pause.
 	maxHarmlessBacklog = 16
 	// backlogPause covers one whole period of a CPU quota, which is 100 ms by default. It is short,
 	// because the clients of a failed witness depend on their new connections.

@@ -53,8 +53,8 @@ type slowResponse struct {
 //     connection, and a new TLS handshake costs a witness more than the request does.
 //   - While a request waits on a new connection, no other connection to that witness is opened for
 //     up to [Backoff.MaxExtraWait].
-//   - While requests wait on new connections to a majority of the witnesses, a repeated request opens
-//     no connection. After [Backoff.MaxExtraWait], that limit rises to the number of witnesses.
+//   - While as many requests wait on new connections as there are witnesses in a majority, a repeated
+//     request opens no connection. This rule ends after 1.5 times [Backoff.MaxExtraWait].
 //
 // The last three rules can cost a round of calls if the connections break silently. They apply only if
 // [Backoff.MaxExtraWait] is at least twice [Options.HedgeDelay] for each witness.
@@ -75,7 +75,7 @@ func (c *Client) DoHedgedWithBackoff(ctx context.Context, r Request, backoff Bac
 	var attempts atomic.Int64
 	var hasConnected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { hasConnected.Store(true) }})
-	hedged := &hedgedCall{witnesses: len(*urls), lateAt: began.Add(backoff.MaxExtraWait)}
+	hedged := &hedgedCall{witnesses: len(*urls), limitUntil: began.Add(backoff.MaxExtraWait * 3 / 2)}
 	call := func(witness string) ([]byte, error) {
 		isFirstRepeat := attempts.Add(1) == int64(len(*urls)+1)
 		if isNetworkSilent := !hasConnected.Load() && !hasResponse(); isFirstRepeat && isNetworkSilent {

@@ -248,17 +248,34 @@ func TestOldConnectionIsReplacedWhileAMajorityIsSlow(t *testing.T) {
 		w.fail(1)
 		w.fail(2)
 		w.generation.Add(1)
-		must.Equal(t, w.call(0).took, maxExtraWait, "as the time until a repeated request succeeded")
+		must.Equal(t, w.call(0).took, maxExtraWait*3/2, "as the time until a repeated request succeeded")
 	})
 }
 
-// New connections can break too, so the request is repeated after the extra wait.
+// New connections can break too, so the request is repeated later.
 func TestRequestOnNewConnectionIsRepeatedLater(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
 		w.set(time.Hour, false)
 		time.AfterFunc(time.Second, func() { w.set(0, false) })
-		must.Equal(t, w.call(0).took, maxExtraWait, "as the time until a repeated request succeeded")
+		must.Equal(t, w.call(0).took, maxExtraWait*3/2, "as the time until a repeated request succeeded")
 	})
+}
+
+// The loss of a site can make a firewall lose its state during the election. The failed witness
+// still accepts connections, as it would behind a proxy, and must not be the only one that is retried.
+func TestNewConnectionsBreakDuringElection(t *testing.T) {
+	for _, idleTime := range []time.Duration{0, 2 * time.Minute} { // The idle connection closes after a minute.
+		withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+			time.Sleep(idleTime)
+			w.set(time.Hour, false)
+			time.AfterFunc(time.Second, func() {
+				w.generation.Add(1)
+				w.set(0, false)
+				w.fail(0)
+			})
+			must.Equal(t, w.call(0).took, maxExtraWait*3/2, "as the time until a repeated request succeeded")
+		})
+	}
 }
 
 // An agent with many leases makes several calls at once. They share the limit on new connections.
@@ -282,12 +299,14 @@ func TestConcurrentCallsOpenFewConnections(t *testing.T) {
 // Severely overloaded witnesses accept connections, but cannot report their overload.
 func TestUnresponsiveWitnessesGetFewerRequests(t *testing.T) {
 	withSlowWitnesses(t, func(t *testing.T, w *slowWitnesses) {
+		// With the usual value, a connection would be opened at the very moment when the call times out.
+		w.backoff.MaxExtraWait += hedgeDelay
 		w.set(time.Hour, false)
-		must.Equal(t, w.call(0).requests, 4, "as the number of requests in the first call")
+		must.Equal(t, w.call(0).requests, 6, "as the number of requests in the first call")
 		must.Equal(t, w.call(0).requests, 2, "as the number of requests in the second call")
 		w.set(0, false)
 		w.fail(2) // The two timeouts have moved this witness to the front.
-		must.Equal(t, w.call(0).took, 2*maxExtraWait, "as the time until another witness responded")
+		must.Equal(t, w.call(0).took, 2*w.backoff.MaxExtraWait, "as the time until another witness responded")
 		w.set(0, false)
 		w.fail(0)
 		must.Equal(t, w.call(0).took, hedgeDelay, "as that time after the witnesses have recovered")

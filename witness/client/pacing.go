@@ -54,8 +54,8 @@ func (p *connectionPacer) tryBlockFor(d time.Duration) bool {
 // can turn a short stall of the witnesses into a long overload.
 type hedgedCall struct {
 	witnesses int
-	// lateAt is when the limit rises, in case the new connections have broken.
-	lateAt time.Time
+	// limitUntil is when the limit ends, because the new connections may have broken.
+	limitUntil time.Time
 
 	mu       sync.Mutex
 	requests []*pacedRequest
@@ -79,11 +79,8 @@ func (c *hedgedCall) allowsConnectionForRepeat() bool {
 			waiting++
 		}
 	}
-	majority := c.witnesses/2 + 1
-	if time.Now().Before(c.lateAt) {
-		return waiting < majority
-	}
-	return waiting < max(c.witnesses, majority+1)
+	isMajorityWaiting := waiting > c.witnesses/2
+	return !isMajorityWaiting || !time.Now().Before(c.limitUntil)
 }
 
 // pacedRequest is one request that obeys the pacer of its witness and the limit of its call.

@@ -43,6 +43,8 @@ type layout struct {
 	pairs, leasesPerPair int
 	// dialFrom returns the function with which the host at an address connects to the witnesses.
 	dialFrom func(hostAddress string) dialFunc
+	// firstWitness is the URL that all hosts call first. If it is empty, they use different witnesses.
+	firstWitness string
 }
 
 func (l layout) leases() int { return l.pairs * l.leasesPerPair }
@@ -90,7 +92,11 @@ func startMembers(t *testing.T, witnesses *lab.WitnessCluster, l layout) *counte
 	c := new(counters)
 	for pair := range l.pairs {
 		for side, member := range memberNames {
-			config.Witnesses = slices.Concat(config.Witnesses[1:], config.Witnesses[:1])
+			first := 1
+			if l.firstWitness != "" {
+				first = slices.Index(config.Witnesses, l.firstWitness)
+			}
+			config.Witnesses = slices.Concat(config.Witnesses[first:], config.Witnesses[:first])
 			config.Dial = l.dialFrom(hostAddress(pair, side))
 			leases := must.Get(leaseclient.New(config))(t)
 			for shard := range l.leasesPerPair {

@@ -58,14 +58,15 @@ func TestRecoveryFromOverload(t *testing.T) {
 }
 
 // TestLeaderHangsWithLimitedCPU checks that the measures against an overload do not keep the agents
-// from reaching the remaining witnesses. A third of the agents depend on new connections then.
+// from reaching the remaining witnesses. All agents use the leader at first, so they depend on
+// new connections.
 func TestLeaderHangsWithLimitedCPU(t *testing.T) {
-	const limit = 3 // Two witnesses must then do the work of three.
+	const limit = 2 // This is a multiple of the CPU time that the leader normally uses.
 	witnesses := startWitnesses(t)
-	clusters := layout{pairs: 160, leasesPerPair: 1}
+	leader := witnesses.WaitLeader(t)
+	clusters := layout{pairs: 160, leasesPerPair: 1, firstWitness: leader.URL()}
 	clusters.dialFrom = func(local string) dialFunc { return dialFromLoopback(witnesses, local) }
 	c := startMembers(t, witnesses, clusters)
-	leader := witnesses.WaitLeader(t)
 	prepareCPULimit(t, witnesses)(limit)
 	lab.Sleep(t, leaseTTL/2)
 	leader.Signal(syscall.SIGSTOP)
