@@ -179,11 +179,44 @@ func (h badTenant) holdConnection(n int, port string, tlsConfig *tls.Config, tex
 	if tlsConfig != nil {
 		tlsConfig = tlsConfig.Clone()
 		tlsConfig.ServerName = h.ip
-		conn = tls.Client(raw, tlsConfig)
+		if conn, err = handshakeInTurn(raw, tlsConfig); err != nil {
+			return err
+		}
 	}
 	if _, err = io.WriteString(conn, text); err == nil && !reads {
 		<-h.ctx.Done()
 	}
 	_, _ = io.Copy(io.Discard, conn)
 	return io.EOF
+}
+
+// handshakeTurn lets only one of the attackers' TLS handshakes compute at a time. The attackers share
+// this process with the simulated database members and BMCs. On a slow machine, those would otherwise
+// wait for seconds behind hundreds of handshakes, and lose their leases through no fault of the
+// witnesses. Any number of handshakes can still wait for a witness.
+var handshakeTurn sync.Mutex
+
+// handshakeInTurn performs the client side of a TLS handshake on raw.
+func handshakeInTurn(raw net.Conn, config *tls.Config) (net.Conn, error) {
+	yielding := &yieldingConn{Conn: raw, hasTurn: true}
+	conn := tls.Client(yielding, config)
+	handshakeTurn.Lock()
+	defer handshakeTurn.Unlock()
+	err := conn.Handshake()
+	yielding.hasTurn = false
+	return conn, err
+}
+
+// yieldingConn gives up handshakeTurn while it waits for data.
+type yieldingConn struct {
+	net.Conn
+	hasTurn bool
+}
+
+func (c *yieldingConn) Read(p []byte) (int, error) {
+	if c.hasTurn {
+		handshakeTurn.Unlock()
+		defer handshakeTurn.Lock()
+	}
+	return c.Conn.Read(p)
 }
