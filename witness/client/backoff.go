@@ -53,7 +53,7 @@ type slowResponse struct {
 //     connection, and a new TLS handshake costs a witness more than the request does.
 //   - While a request waits on a new connection, no other connection to that witness is opened for
 //     up to [Backoff.MaxExtraWait].
-//   - While as many requests wait on new connections as there are witnesses in a majority, a repeated
+//   - While requests are waiting on new connections to a majority of the witnesses, a repeated
 //     request opens no connection. This rule ends after 1.5 times [Backoff.MaxExtraWait].
 //
 // The last three rules can cost a round of calls if the connections break silently. They apply only if

@@ -239,6 +239,10 @@ func TestRequestOnNewConnectionIsNotRepeatedSoon(t *testing.T) {
 		result := w.call(0)
 		must.Equal(t, result.took, 1900*time.Millisecond, "as the time until the first witness responded")
 		must.Equal(t, result.connections, 2, "as the number of new connections")
+		// A waiting repeat may or may not take the first witness's connection just before the call ends.
+		if result.requests < 3 || result.requests > 4 {
+			t.Errorf("the witnesses received %d requests, want 3 or 4", result.requests)
+		}
 	})
 }
 

@@ -48,7 +48,7 @@ func (p *connectionPacer) tryBlockFor(d time.Duration) bool {
 
 // hedgedCall holds the requests of one call, and limits the connections for the repeated ones.
 //
-// Every quorum includes a witness of any majority, and a witness retries a request by itself after an
+// Every quorum includes a witness of any majority, and a witness retries a request automatically after an
 // election. If requests are waiting on new connections to a majority, another connection therefore
 // helps only if those have broken as well. That is rare, whereas the TLS handshakes of many clients
 // can turn a short stall of the witnesses into a long overload.
