@@ -241,6 +241,9 @@ func (r *accessFixture) startPairs(
 				TLS:      r.callerWithCert(spec.Name).tls,
 				TTL:      ttl,
 				LoopWait: time.Second,
+				// With a partner, the primary publishes its loop_wait. The witnesses would otherwise assume
+				// 10 s, and their wait for the next renewal would hide a delay that an attack has caused.
+				Partner: fmt.Sprint(spec.Name, "-", 1-j),
 			}
 			p.members[j] = member
 			memberCtxs[member], p.kill[j] = context.WithCancel(ctx)
