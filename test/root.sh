@@ -108,6 +108,9 @@ run_in_chroot() {
 	mkdir -p "/run/quoratelab-$QUORATE_PEERS" "$base/run/root/run/quoratelab"
 	mount --bind "/run/quoratelab-$QUORATE_PEERS" "$base/run/root/run/quoratelab"
 	cp /etc/resolv.conf "$base/run/root/etc/resolv.conf"
+	# Some tests build an older commit, and must download its modules. A module proxy may have a
+	# certificate from a private CA, so the chroot trusts the same CAs as the host.
+	cp /etc/ssl/certs/ca-certificates.crt "$base/run/root/etc/ssl/certs/"
 	echo '127.0.0.1 localhost' >"$base/run/root/etc/hosts"
 	mount -t proc proc "$base/run/root/proc"
 	mkdir "$base/run/root/outside"
