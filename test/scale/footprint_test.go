@@ -155,15 +155,25 @@ func (f footprint) measureLarge(t *testing.T) {
 }
 
 func (f footprint) measureMassFailure(t *testing.T) {
-	samples := alternate(t, systemBaseline, 3000, measureActiveClusters)
-	f.publish(t, "mass-failure", "s", samples["site-decided s"])
+	f.measureSiteFailure(t, "mass-failure", 3000)
 }
 
 // measureSmallerFailure repeats the mass failure with 1,000 clusters, which do not saturate two CPU
 // cores before the failure.
 func (f footprint) measureSmallerFailure(t *testing.T) {
-	samples := alternate(t, systemBaseline, 1000, measureActiveClusters)
-	f.publish(t, "mass-failure-1000", "s", samples["site-decided s"])
+	f.measureSiteFailure(t, "mass-failure-1000", 1000)
+}
+
+// measureSiteFailure publishes the time until all failovers are decided. It fails the test instead
+// if the median of either side is a run that timed out.
+func (f footprint) measureSiteFailure(t *testing.T, name string, clusters int) {
+	const key = "site-decided s"
+	samples := alternate(t, systemBaseline, clusters, measureActiveClusters)[key]
+	if isLowerBound(key, max(lab.Percentile(samples[0], 50), lab.Percentile(samples[1], 50))) {
+		t.Errorf("%s was not measured, because the decisions took longer than %s", name, decisionTimeout)
+		return
+	}
+	f.publish(t, name, "s", samples)
 }
 
 // alternate runs a scenario on Quorate and on the peer in turn, and returns the samples of each

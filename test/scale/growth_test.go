@@ -30,6 +30,18 @@ const (
 	loopWait = 10 * time.Second
 )
 
+// The benchmarks stop waiting after these times, and record the elapsed time as a lower bound.
+const (
+	startTimeout    = time.Minute
+	decisionTimeout = 4 * time.Minute // The baseline needs more than a minute on two CPU cores.
+)
+
+// isLowerBound reports whether the value of a measurement only shows that a wait has timed out.
+func isLowerBound(key string, value float64) bool {
+	timeout, hasTimeout := map[string]time.Duration{"settled s": startTimeout, "site-decided s": decisionTimeout}[key]
+	return hasTimeout && value >= timeout.Seconds()
+}
+
 // measurements holds the results for one system, Quorate or etcd. A key has the form "name unit".
 type measurements map[string]float64
 
@@ -48,6 +60,10 @@ func TestGrowth(t *testing.T) {
 		}
 		for _, key := range slices.Sorted(maps.Keys(sides[0])) {
 			what, unit, _ := strings.Cut(key, " ")
+			if isLowerBound(key, max(sides[0][key], sides[1][key])) {
+				t.Logf("%s was not measured with %d clusters, because the wait timed out", what, clusters)
+				continue
+			}
 			lab.BenchResult{
 				Name: fmt.Sprint("growth-", clusters, "-", what),
 				Unit: unit,
@@ -156,7 +172,7 @@ func runActiveClusters(
 	}
 	time.Sleep(rampUp)
 	_, settled := c.measureCPU(func() {
-		c.pollUntil("a leader in each cluster", time.Minute, func() bool {
+		c.pollUntil("a leader in each cluster", startTimeout, func() bool {
 			for pair := range slices.Chunk(members, 2) {
 				if pair[0].PrimarySince.Load()+pair[1].PrimarySince.Load() == 0 || pair[1].CompletedLoops.Load() == 0 {
 					return false
@@ -165,8 +181,8 @@ func runActiveClusters(
 			return true
 		})
 	})
-	// After a minute, pollUntil has given up. The other measurements would then be meaningless.
-	if settled >= 60 {
+	// If some clusters have not started, the other measurements would be meaningless.
+	if isLowerBound("settled s", settled) {
 		return measurements{"settled s": settled}
 	}
 	time.Sleep(loopWait / 2)
@@ -210,8 +226,7 @@ func (c *benchCluster) measureSiteFailure(members []*fakepatroni.Member, failSit
 	time.Sleep(ttl)
 	logOffset := 0
 	_, took := c.measureCPU(func() {
-		// The baseline needs more than a minute on two CPU cores.
-		c.pollUntil("all decisions", 4*time.Minute, func() bool {
+		c.pollUntil("all decisions", decisionTimeout, func() bool {
 			log, _ := os.ReadFile(c.Nodes[0].LogPath)
 			for _, m := range fenceDecisionPattern.FindAllSubmatch(log[logOffset:], -1) {
 				delete(undecided, string(m[1]))
