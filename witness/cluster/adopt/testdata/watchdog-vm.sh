@@ -25,6 +25,11 @@ cd /new
 mkdir -p usr sbin test dev proc sys run etc/patroni etc/systemd/system
 mount -t 9p -o trans=virtio,ro,cache=loose,msize=512000 host usr
 mount -t tmpfs tmpfs usr/lib/systemd/system-generators
+# Listing all units of the host through 9p takes longer than systemctl waits, so only Patroni's are kept.
+mkdir /units
+cp usr/lib/systemd/system/patroni* /units/
+mount -t tmpfs tmpfs usr/lib/systemd/system
+cp /units/* usr/lib/systemd/system/
 ln -s usr/bin usr/lib64 .
 mkdir lib
 ln -s /usr/lib/x86_64-linux-gnu /usr/lib/systemd lib/
@@ -35,7 +40,8 @@ for tool in modprobe rmmod; do ln -s /test/busybox sbin/$tool; done
 printf 'root:x:0:0::/:/bin/sh\npostgres:x:99:99::/:/bin/sh\n' >etc/passwd
 printf 'root:x:0:\npostgres:x:99:\n' >etc/group
 echo 0123456789abcdef0123456789abcdef >etc/machine-id
-printf '%s\n' [Unit] DefaultDependencies=no [Service] StandardOutput=file:/dev/ttyS0 Environment=PATH=/sbin:/usr/bin \
+printf '%s\n' [Unit] DefaultDependencies=no FailureAction=reboot-immediate \
+	[Service] StandardOutput=file:/dev/ttyS0 Environment=PATH=/sbin:/usr/bin \
 	'ExecStart=/usr/bin/python3 /test/watchdog-guest.py' >etc/systemd/system/test.service
 exec switch_root /new /lib/systemd/systemd --unit=test.service --default-standard-output=null
 END
