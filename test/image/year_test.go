@@ -47,18 +47,9 @@ func TestLifecycle(t *testing.T) {
 			r.pollCtlOutput("status", allWitnessesUp)
 			r.transcript = nil
 			r.runWithQuorumCheck(scene.play)
-			r.checkNoPeerWasRejected()
-		}
-	}
-}
-
-// checkNoPeerWasRejected fails the test if a witness has refused a connection from another witness.
-// Timeouts are allowed, because an emulated machine can stall for several seconds while it starts.
-func (r *dhcpRack) checkNoPeerWasRejected() {
-	for event := range strings.Lines(r.runCtl("events")) {
-		_, reason, isRefusal := strings.Cut(event, "witness-to-witness port failed")
-		if isRefusal && !strings.HasPrefix(reason, " (timeout)") {
-			r.t.Errorf("a witness rejected another witness: %s", event)
+			if events := r.runCtl("events"); strings.Contains(events, "witness-to-witness port failed") {
+				r.t.Errorf("the witnesses rejected each other as peers:\n%s", events)
+			}
 		}
 	}
 }
