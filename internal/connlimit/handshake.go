@@ -13,6 +13,10 @@ import (
 // certificates that the server has to verify. An ordinary chain needs less than half of it.
 const maxHandshakeBytes = 16 << 10
 
+// maxOrdinaryChain is the length of a client's certificate chain with two intermediate CAs. So few
+// certificates cannot be arranged to make their verification expensive.
+const maxOrdinaryChain = 3
+
 var errHandshakeTooLarge = fmt.Errorf(
 	"the client sent more than %d KiB during the TLS handshake. Remove unneeded certificates from its chain",
 	maxHandshakeBytes>>10)
@@ -24,14 +28,17 @@ var errHandshakeTooLarge = fmt.Errorf(
 // A handshake that has waited for 2 s fails with an error that wraps os.ErrDeadlineExceeded, and is
 // reported to [Limiter.OnReject]. A client may send at most 16 KiB during the handshake.
 func (l *Limiter) ServerHandshake(ctx context.Context, raw net.Conn, config *tls.Config) (*tls.Conn, error) {
+	scheduled := &scheduledConn{Conn: raw, ctx: ctx, limiter: l}
 	if l.Handshakes != nil {
-		scheduled := &scheduledConn{Conn: raw, ctx: ctx, limiter: l}
 		defer scheduled.finish()
 		raw = scheduled
 	}
 	conn := tls.Server(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, err
+	}
+	if len(conn.ConnectionState().PeerCertificates) <= maxOrdinaryChain {
+		scheduled.mayBeExpensive = false
 	}
 	return conn, nil
 }
@@ -49,8 +56,11 @@ type scheduledConn struct {
 	ctx       context.Context
 	limiter   *Limiter
 	request   *turnRequest // request is nil until the client has sent data.
-	endTurn   func()       // endTurn is nil while the handshake has no turn.
+	turn      *turn        // turn is nil while the handshake has no turn.
 	bytesRead int
+	// mayBeExpensive is set if the client may have caused the length of the current turn. Otherwise,
+	// a long turn only shows that this witness is slow, and the client is not charged for it.
+	mayBeExpensive bool
 }
 
 // Read implements net.Conn.
@@ -89,10 +99,14 @@ func (c *scheduledConn) finish() {
 }
 
 func (c *scheduledConn) releaseTurn() {
-	if c.endTurn != nil {
-		c.endTurn()
-		c.endTurn = nil
+	if c.turn == nil {
+		return
 	}
+	if c.mayBeExpensive {
+		c.turn.chargeClient()
+	}
+	c.turn.end()
+	c.turn = nil
 }
 
 func (c *scheduledConn) awaitTurn() (err error) {
@@ -103,7 +117,9 @@ func (c *scheduledConn) awaitTurn() (err error) {
 	if c.request == nil {
 		return net.ErrClosed // The connection has been evicted.
 	}
-	c.endTurn, err = c.limiter.Handshakes.awaitTurn(c.ctx, c.request)
+	// The client sends its certificates after the server's first response.
+	c.mayBeExpensive = c.request.hasResponded
+	c.turn, err = c.limiter.Handshakes.awaitTurn(c.ctx, c.request)
 	if errors.Is(err, errNoTurn) {
 		c.limiter.reportRejectionOf(remote, "the witness had no CPU time left for the TLS handshake")
 	}

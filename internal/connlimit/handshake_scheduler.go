@@ -132,10 +132,10 @@ func (s *HandshakeScheduler) newRequest(client string, path []string, released <
 	return &turnRequest{client: client, path: path, released: released, isExcess: !s.regularLimit.Allow(client)}
 }
 
-// awaitTurn waits until a handshake may compute, and returns a function that the caller must call
-// once to end the turn. The error is errNoTurn if the handshake has waited too long, net.ErrClosed
-// if its connection is gone, or the error of ctx.
-func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest) (endTurn func(), err error) {
+// awaitTurn waits until a handshake may compute, and returns the turn, which the caller must end. The
+// error is errNoTurn if the handshake has waited too long, net.ErrClosed if its connection is gone,
+// or the error of ctx.
+func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest) (_ *turn, err error) {
 	began := time.Now()
 	defer func() { request.waited += time.Since(began) }()
 	// The client's other handshakes may have turned out to be expensive in the meantime.
@@ -186,20 +186,29 @@ func excessPauseAfter(delay time.Duration) time.Duration {
 	return min(excessPauseFactor*delay, maxExcessPause)
 }
 
-// startTurn returns the function that ends a granted turn. The turn also ends after maxTurn. A long
-// turn counts as further handshakes of the client, because clients can influence the cost.
-func (s *HandshakeScheduler) startTurn(client string) (end func()) {
-	began := time.Now()
-	chargeAndPass := func() {
-		// The charge is capped, because a stall of this process is not the client's fault.
-		s.regularLimit.overdraw(client, int(min(time.Since(began), maxTurn)/turnTimePerHandshake))
-		s.passTurn()
-	}
-	expiry := panics.AfterFunc(maxTurn, chargeAndPass)
-	return func() {
-		if expiry.Stop() {
-			chargeAndPass()
-		}
+// turn is the permission of one handshake to compute.
+type turn struct {
+	scheduler *HandshakeScheduler
+	client    string
+	began     time.Time
+	expiry    *time.Timer
+}
+
+// startTurn starts a granted turn, which ends after maxTurn at the latest.
+func (s *HandshakeScheduler) startTurn(client string) *turn {
+	return &turn{scheduler: s, client: client, began: time.Now(), expiry: panics.AfterFunc(maxTurn, s.passTurn)}
+}
+
+// chargeClient counts a long turn as further handshakes of its client. The charge is capped, because
+// a stall of this process is not the client's fault.
+func (t *turn) chargeClient() {
+	length := min(time.Since(t.began), maxTurn)
+	t.scheduler.regularLimit.overdraw(t.client, int(length/turnTimePerHandshake))
+}
+
+func (t *turn) end() {
+	if t.expiry.Stop() {
+		t.scheduler.passTurn()
 	}
 }
 

@@ -242,12 +242,20 @@ func TestStartedHandshakeGoesFirstForAFewTurns(t *testing.T) {
 func TestLongTurnsCountAsMoreHandshakes(t *testing.T) {
 	for longTurns, wantExcess := range map[int]bool{1: false, 4: true} {
 		withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+			f.Handshakes.Concurrency = longTurns
 			started, _ := f.connect("192.0.2.1:1")
 			defer started.finish()
 			must.Get(started.Read(make([]byte, 1)))(t)
 			started.releaseTurn()
 			for n := range longTurns {
-				f.startHandshake(fmt.Sprint("192.0.2.1:", n+2), 5*maxTurn)
+				slow, _ := f.connect(fmt.Sprint("192.0.2.1:", n+2))
+				must.Get(slow.Read(make([]byte, 1)))(t)
+				must.Get(slow.Write(nil))(t)
+				must.Get(slow.Read(make([]byte, 1)))(t)
+				f.running.Go(func() {
+					time.Sleep(5 * maxTurn)
+					slow.finish()
+				})
 			}
 			f.running.Wait()
 			must.Get(started.Read(make([]byte, 1)))(t)
