@@ -120,6 +120,10 @@ func (l *Listener) Close() error {
 // check of a load balancer. It does not mean that a client was rejected.
 const ReasonClosedByPeer = "closed by peer"
 
+// ReasonTimeout is the [HandshakeFailureReason] for a handshake that took too long. The cause can be
+// the network, or a lack of CPU time on either side. It does not mean that a client was rejected.
+const ReasonTimeout = "timeout"
+
 // HandshakeFailureReason classifies the error of a failed handshake. The result is one of a small,
 // fixed set of short phrases. It is used to count rejected connections by reason, and to diagnose
 // why another witness is unreachable.
@@ -145,7 +149,7 @@ func HandshakeFailureReason(err error) string {
 	case errors.As(err, new(tls.AlertError)), strings.Contains(err.Error(), "remote error: tls:"):
 		return "rejected by peer"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
-		return "timeout"
+		return ReasonTimeout
 		// This error of crypto/tls has no type.
 	case strings.Contains(err.Error(), "didn't provide a certificate"):
 		return "no certificate"

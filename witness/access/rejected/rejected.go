@@ -124,11 +124,12 @@ func (c *Tracker) RecordJoin(from string, err error) {
 	}
 }
 
-// countAndReport increments the metric and calls OnReject. A connection that the peer closed is
-// only counted.
+// countAndReport increments the metric and calls OnReject. A handshake that the peer closed or that
+// timed out is only counted, because no credentials were refused.
 func (c *Tracker) countAndReport(port, reason, from string) {
 	c.count.WithLabelValues(port, reason).Inc()
-	if c.OnReject != nil && reason != pki.ReasonClosedByPeer {
+	wasInterrupted := reason == pki.ReasonClosedByPeer || reason == pki.ReasonTimeout
+	if c.OnReject != nil && !wasInterrupted {
 		c.OnReject(port, reason, from)
 	}
 }
