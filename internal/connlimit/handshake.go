@@ -37,9 +37,7 @@ func (l *Limiter) ServerHandshake(ctx context.Context, raw net.Conn, config *tls
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	if len(conn.ConnectionState().PeerCertificates) <= maxOrdinaryChain {
-		scheduled.mayBeExpensive = false
-	}
+	scheduled.isOrdinary = len(conn.ConnectionState().PeerCertificates) <= maxOrdinaryChain
 	return conn, nil
 }
 
@@ -56,11 +54,13 @@ type scheduledConn struct {
 	ctx       context.Context
 	limiter   *Limiter
 	request   *turnRequest // request is nil until the client has sent data.
-	turn      *turn        // turn is nil while the handshake has no turn.
+	endTurn   func()       // endTurn is nil while the handshake has no turn.
 	bytesRead int
-	// mayBeExpensive is set if the client may have caused the length of the current turn. Otherwise,
-	// a long turn only shows that this witness is slow, and the client is not charged for it.
-	mayBeExpensive bool
+	// stopCharging is nil while the client is not being charged. The work before the server's first
+	// response is free, because it does not include the client's certificates.
+	stopCharging func(isOrdinary bool)
+	// isOrdinary is set when the handshake has succeeded with an ordinary certificate chain.
+	isOrdinary bool
 }
 
 // Read implements net.Conn.
@@ -86,10 +86,12 @@ func (c *scheduledConn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *scheduledConn) Write(p []byte) (int, error) {
+	n, err := c.Conn.Write(p)
 	if !c.isFinished.Load() && c.request != nil {
 		c.request.hasResponded = true
+		c.chargeAfterResponse()
 	}
-	return c.Conn.Write(p)
+	return n, err
 }
 
 func (c *scheduledConn) finish() {
@@ -99,14 +101,22 @@ func (c *scheduledConn) finish() {
 }
 
 func (c *scheduledConn) releaseTurn() {
-	if c.turn == nil {
-		return
+	if c.stopCharging != nil {
+		c.stopCharging(c.isOrdinary)
+		c.stopCharging = nil
 	}
-	if c.mayBeExpensive {
-		c.turn.chargeClient()
+	if c.endTurn != nil {
+		c.endTurn()
+		c.endTurn = nil
 	}
-	c.turn.end()
-	c.turn = nil
+}
+
+// chargeAfterResponse charges the client for the rest of the current turn, once the server has responded.
+func (c *scheduledConn) chargeAfterResponse() {
+	isComputing := c.endTurn != nil
+	if isComputing && c.request.hasResponded && c.stopCharging == nil {
+		c.stopCharging = c.limiter.Handshakes.startCharging(c.request.client)
+	}
 }
 
 func (c *scheduledConn) awaitTurn() (err error) {
@@ -117,9 +127,8 @@ func (c *scheduledConn) awaitTurn() (err error) {
 	if c.request == nil {
 		return net.ErrClosed // The connection has been evicted.
 	}
-	// The client sends its certificates after the server's first response.
-	c.mayBeExpensive = c.request.hasResponded
-	c.turn, err = c.limiter.Handshakes.awaitTurn(c.ctx, c.request)
+	c.endTurn, err = c.limiter.Handshakes.awaitTurn(c.ctx, c.request)
+	c.chargeAfterResponse()
 	if errors.Is(err, errNoTurn) {
 		c.limiter.reportRejectionOf(remote, "the witness had no CPU time left for the TLS handshake")
 	}

@@ -94,3 +94,27 @@ func TestOnlyTheClientsOwnCostLowersItsPriority(t *testing.T) {
 		})
 	}
 }
+
+// Several expensive handshakes must lower the priority of their client before they have ended. That
+// also holds if the server continues to compute after its first response, without another read.
+func TestClientIsChargedWhileTheServerComputes(t *testing.T) {
+	const connections = 4
+	for _, readsAgain := range []bool{true, false} {
+		withHandshakeFixture(t, func(t *testing.T, f *handshakeFixture) {
+			f.Handshakes.Concurrency = connections
+			for n := range connections {
+				conn, _ := f.connect(fmt.Sprint("192.0.2.1:", n+1))
+				defer conn.finish()
+				must.Get(conn.Read(make([]byte, 1)))(t)
+				must.Get(conn.Write(nil))(t)
+				if readsAgain {
+					must.Get(conn.Read(make([]byte, 1)))(t)
+				}
+			}
+			time.Sleep(2 * maxTurn)
+			f.connect("192.0.2.1:100")
+			isExcess := f.newTurnRequest("192.0.2.1:100").isExcess
+			must.Equal(t, isExcess, true, fmt.Sprint("for the low priority, with a second read: ", readsAgain))
+		})
+	}
+}

@@ -132,10 +132,10 @@ func (s *HandshakeScheduler) newRequest(client string, path []string, released <
 	return &turnRequest{client: client, path: path, released: released, isExcess: !s.regularLimit.Allow(client)}
 }
 
-// awaitTurn waits until a handshake may compute, and returns the turn, which the caller must end. The
-// error is errNoTurn if the handshake has waited too long, net.ErrClosed if its connection is gone,
-// or the error of ctx.
-func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest) (_ *turn, err error) {
+// awaitTurn waits until a handshake may compute, and returns a function that the caller must call
+// once to end the turn. The error is errNoTurn if the handshake has waited too long, net.ErrClosed
+// if its connection is gone, or the error of ctx.
+func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest) (endTurn func(), err error) {
 	began := time.Now()
 	defer func() { request.waited += time.Since(began) }()
 	// The client's other handshakes may have turned out to be expensive in the meantime.
@@ -145,7 +145,7 @@ func (s *HandshakeScheduler) awaitTurn(ctx context.Context, request *turnRequest
 
 	select {
 	case <-granted:
-		return s.startTurn(request.client), nil
+		return s.startTurn(), nil
 	case <-request.released:
 		err = net.ErrClosed
 	case <-ctx.Done():
@@ -186,29 +186,37 @@ func excessPauseAfter(delay time.Duration) time.Duration {
 	return min(excessPauseFactor*delay, maxExcessPause)
 }
 
-// turn is the permission of one handshake to compute.
-type turn struct {
-	scheduler *HandshakeScheduler
-	client    string
-	began     time.Time
-	expiry    *time.Timer
+// startTurn returns the function that ends a granted turn. The turn also ends after maxTurn.
+func (s *HandshakeScheduler) startTurn() (end func()) {
+	expiry := panics.AfterFunc(maxTurn, s.passTurn)
+	return func() {
+		if expiry.Stop() {
+			s.passTurn()
+		}
+	}
 }
 
-// startTurn starts a granted turn, which ends after maxTurn at the latest.
-func (s *HandshakeScheduler) startTurn(client string) *turn {
-	return &turn{scheduler: s, client: client, began: time.Now(), expiry: panics.AfterFunc(maxTurn, s.passTurn)}
-}
-
-// chargeClient counts a long turn as further handshakes of its client. The charge is capped, because
-// a stall of this process is not the client's fault.
-func (t *turn) chargeClient() {
-	length := min(time.Since(t.began), maxTurn)
-	t.scheduler.regularLimit.overdraw(t.client, int(length/turnTimePerHandshake))
-}
-
-func (t *turn) end() {
-	if t.expiry.Stop() {
-		t.scheduler.passTurn()
+// startCharging counts the time from now on as further handshakes of a client, because clients can
+// influence the cost of verifying their certificates. The charge covers at most maxTurn, and is made
+// at that time even if the computation continues, so that a burst of expensive handshakes is slowed
+// down early.
+//
+// The caller must call stop once, when the computation has ended. If the handshake turned out to be
+// ordinary, the time only shows that this witness is slow, and the client is not charged.
+func (s *HandshakeScheduler) startCharging(client string) (stop func(isOrdinary bool)) {
+	began := time.Now()
+	charge := func() time.Duration {
+		return s.regularLimit.overdraw(client, int(min(time.Since(began), maxTurn)/turnTimePerHandshake))
+	}
+	earlyCharge := make(chan time.Duration, 1)
+	timer := panics.AfterFunc(maxTurn, func() { earlyCharge <- charge() })
+	return func(isOrdinary bool) {
+		isCharged := !timer.Stop()
+		if isCharged && isOrdinary {
+			s.regularLimit.refund(client, <-earlyCharge)
+		} else if !isCharged && !isOrdinary {
+			charge()
+		}
 	}
 }
 

@@ -55,16 +55,30 @@ func (p *RateLimiter) reserve(key string, maxWait time.Duration) time.Duration {
 }
 
 // overdraw counts more requests for a client that the limiter already knows, even if they exceed
-// its burst. The client's debt grows to at most two bursts.
-func (p *RateLimiter) overdraw(key string, requests int) {
+// its burst. The client's debt grows to at most two bursts. overdraw returns the added debt.
+func (p *RateLimiter) overdraw(key string, requests int) (added time.Duration) {
 	if requests <= 0 {
-		return
+		return 0
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	refilledAt, known := p.refilledAt[key]
+	if !known {
+		return 0
+	}
+	now := time.Now()
+	debt := max(refilledAt.Sub(now), 0)
+	added = min(time.Duration(requests)*p.interval(), 2*p.burstTime()-debt)
+	p.refilledAt[key] = now.Add(debt + added)
+	return added
+}
+
+// refund cancels a debt that overdraw has added.
+func (p *RateLimiter) refund(key string, debt time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if refilledAt, known := p.refilledAt[key]; known {
-		debt := max(time.Until(refilledAt), 0) + time.Duration(requests)*p.interval()
-		p.refilledAt[key] = time.Now().Add(min(debt, 2*p.burstTime()))
+		p.refilledAt[key] = refilledAt.Add(-debt)
 	}
 }
 
