@@ -83,3 +83,25 @@ b.yaml:5: backup is also defined in a.yaml:4, with different settings. Remove on
 		t.Errorf("got %s\nwant %s", errs.Error(), want)
 	}
 }
+
+// Lease clusters may share hosts, so the error about a probable rename must not advise other hosts.
+func TestSecondLeaseClusterOnTheSameHosts(t *testing.T) {
+	const (
+		hosts  = "hosts: [{name: h1, addresses: [10.7.0.1]}]\n"
+		first  = "- {name: first, kind: lease, fencing: self, members: [{name: a, host: h1}]}\n"
+		second = "- {name: second, kind: lease, fencing: self, members: [{name: a, host: h1}]}\n"
+	)
+	current, errs := manifest.Read(newSource("a.yaml", hosts+"clusters:\n"+first)).
+		MergeInto(loadDemoConfig(t), manifest.Checks{})
+	if len(errs) > 0 {
+		t.Fatal(errs)
+	}
+	_, errs = manifest.Read(newSource("b.yaml", "clusters:\n"+second)).MergeInto(current, manifest.Checks{})
+	if len(errs) != 1 || !strings.Contains(errs[0].Message, "list both clusters in the same file") {
+		t.Errorf("got the errors %v, want the advice to list both clusters", errs)
+	}
+	_, errs = manifest.Read(newSource("b.yaml", "clusters:\n"+first+second)).MergeInto(current, manifest.Checks{})
+	if len(errs) > 0 {
+		t.Errorf("following the advice failed: %v", errs)
+	}
+}

@@ -52,12 +52,16 @@ func (d *Manifest) reportRenamedClusters(base *witness.Config, errs api.ConfigEr
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
 		oldLabels[path] = fmt.Sprintf("cluster %q", old)
+		advice := "give it its own hosts and keys"
+		if mayShareHosts := witness.AllKinds.Of(c).Traits().AgentSessions; mayShareHosts {
+			advice = "list both clusters in the same file"
+		}
 		renameErrors = append(renameErrors, host.ValidationError{Path: path + ".name", Msg: fmt.Sprintf(
 			"cluster %q has the same hosts or etcd keys as the existing cluster %q. "+
-				"If you are adding a second cluster, give it its own hosts and keys. "+
+				"If you are adding a second cluster, %s. "+
 				"If you are renaming the cluster, apply the complete configuration with --prune. "+
 				"After a rename, the old DNS names stop resolving, and past failovers stay listed under the old name",
-			c.Name, old)})
+			c.Name, old, advice)})
 	}
 	errs = slices.DeleteFunc(errs, func(f api.ConfigError) bool {
 		old, ok := oldLabels[f.Path[:strings.IndexByte(f.Path, ']')+1]]
