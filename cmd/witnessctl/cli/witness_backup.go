@@ -134,6 +134,10 @@ func writeBackups(w io.Writer, body *api.BackupBody) {
 			"Create a key with `witnessctl backup key create`.")
 		return
 	}
+	if body.Dir == "" {
+		fmt.Fprintf(w, "Witness %s has not checked its backups yet. Run this command again in a minute.\n", body.Node)
+		return
+	}
 	last := "No backup has been made yet."
 	if !body.Last.IsZero() {
 		last = "The latest backup contains all changes up to " + formatTime(body.Last) + "."
