@@ -99,6 +99,17 @@ func TestRestoreCluster(t *testing.T) {
 	r.waitForVoters("w1", "w4", "w5")
 	t.Logf("RESTORE seconds=%.1f serving=%.1f", time.Since(began).Seconds(), serving.Seconds())
 
+	// The guide says that the certificate of a lost witness is valid until the witness is removed.
+	identity := filepath.Join(r.lab.DataDir(), "w3.old", "etc", "identity")
+	asLostWitness := fmt.Sprintf("witnessctl cluster list --cert %s/node.pem --cert-key %[1]s/node.key", identity)
+	r.runCommand("w1", asLostWitness)
+	for _, line := range lab.DocCommands(t, "guides/backup.md", "### 4. Remove the lost witnesses") {
+		r.runCommand("w1", line)
+	}
+	if out, err := r.tryCommand("w1", asLostWitness); err == nil || !strings.Contains(err.Error()+out, "was removed") {
+		t.Errorf("the certificate of the removed witness w3 was not refused: %v\n%s", err, out)
+	}
+
 	after, err := runJSON[adminapi.StatusBody](r, "w1", "witnessctl status")
 	// The restored cluster has a new ID, and its log continues far above the old index.
 	isNewCluster := after.ClusterID != before.ClusterID && after.Index > 1000*before.Index
